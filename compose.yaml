@@ -1,5 +1,5 @@
 # A development server with two regions: docker compose up. See docs/getting-started.md.
-# Its credentials are public and its traffic is unencrypted, so never store real secrets in it.
+# It accepts any credentials and its traffic is unencrypted, so never store real secrets in it.
 services:
   kms:
     image: concord-kms:0.5.0
@@ -7,11 +7,14 @@ services:
       context: .
       args: [CONCORD_COMMIT]
     pull_policy: never
-    command: dev --regions us-east-1,eu-west-1 --listen 0.0.0.0:4599 --fixed-credentials --folder /var/lib/concord/dev
+    command: >-
+      dev --regions us-east-1,eu-west-1 --listen 0.0.0.0:4599 --folder /var/lib/concord/dev
+      --account 111122223333 --any-credentials --seed /seed.toml
     ports:
       - 127.0.0.1:4599-4600:4599-4600
     volumes:
       - keys:/var/lib/concord
+      - ./examples/seed.toml:/seed.toml:ro
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -20,9 +20,6 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
-/// Each account's profile prefix. The profiles are named `concord-<region>` and `concord-2-<region>`.
-const PROFILES: [(&str, &str); 2] = [("concord", ACCOUNT), ("concord-2", OTHER_ACCOUNT)];
-
 /// An access key with its secret.
 #[derive(Clone)]
 pub struct AwsCredentials {
@@ -44,7 +41,7 @@ impl Cluster {
             return Ok(());
         }
         let mut text = String::new();
-        for (profile, account) in PROFILES {
+        for (profile, account) in self.profiles() {
             let credentials = self.create_administrator(account).await?;
             for region in self.regions() {
                 text += &format!(
@@ -73,9 +70,25 @@ impl Cluster {
         Some(self.address(&first, Endpoint::Http))
     }
 
+    /// Each account's profile prefix. The profiles are named `concord-<region>` and `concord-2-<region>`.
+    fn profiles(&self) -> [(&str, &str); 2] {
+        let first = self.plan().account.as_str();
+        [
+            ("concord", first),
+            (
+                "concord-2",
+                if first == OTHER_ACCOUNT {
+                    ACCOUNT
+                } else {
+                    OTHER_ACCOUNT
+                },
+            ),
+        ]
+    }
+
     fn aws_config_text(&self) -> String {
         let mut text = String::new();
-        for (profile, _) in PROFILES {
+        for (profile, _) in self.profiles() {
             for region in self.regions() {
                 let endpoint = self.http_endpoint(region).unwrap_or_default();
                 text += &format!(

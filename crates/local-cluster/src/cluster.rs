@@ -429,7 +429,10 @@ impl Cluster {
         issue(
             "client",
             "administrator",
-            format!("spiffe://{cluster}/account/{ACCOUNT}/user/administrator"),
+            format!(
+                "spiffe://{cluster}/account/{}/user/administrator",
+                self.plan.account
+            ),
         )?;
         issue(
             "admin",

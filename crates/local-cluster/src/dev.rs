@@ -1,9 +1,11 @@
 //! `kmsd dev`: short-lived single-node regions for developing and testing applications.
 
+mod any_credentials;
 mod banner;
 mod fixed_key;
 mod forwarder;
 mod kmip;
+mod material;
 mod seed;
 
 pub use fixed_key::{EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY, FixedAccessKey};
@@ -41,6 +43,10 @@ pub struct Options {
     pub kmip_listen: Option<SocketAddr>,
     /// An access key to install and print instead of the random one.
     pub access_key: Option<FixedAccessKey>,
+    /// Whether requests with credentials of another form act with `access_key`.
+    pub any_credentials: bool,
+    /// The account that owns the keys.
+    pub account: String,
     /// A file of keys and aliases to create.
     pub seed: Option<PathBuf>,
     /// The absolute path of a folder with the console's pages, to serve instead of the embedded ones.
@@ -114,8 +120,14 @@ impl DevServer {
             kmsd: options.kmsd.clone(),
             kmsctl: PathBuf::from("kmsctl"),
         };
-        let cluster =
-            Cluster::open_or_create(folder, binaries, Plan::new("dev", &names, 1, options.port_base))?;
+        let cluster = Cluster::open_or_create(
+            folder,
+            binaries,
+            Plan {
+                account: options.account.clone(),
+                ..Plan::new("dev", &names, 1, options.port_base)
+            },
+        )?;
         let forwarded = self.forwarder.loopback_urls(&options.regions);
         cluster.enable_console(&forwarded, options.console_folder.as_deref())?;
         kmip::configure(&cluster, self.kmip.address(0))?;
@@ -157,10 +169,15 @@ impl DevServer {
             self.seed.apply(cluster).await?;
             let kmip_lines = Box::pin(kmip::add_client(cluster, &self.kmip)).await?;
             banner::print(cluster, &self.options, &self.forwarder, &kmip_lines)?;
-            let _http = self
-                .forwarder
-                .serve(cluster, |node| cluster.port(node, Endpoint::Http));
-            let _kmip = self.kmip.serve(cluster, |node| kmip::port(cluster, node));
+            let substitute = self
+                .options
+                .access_key
+                .as_ref()
+                .filter(|_| self.options.any_credentials);
+            let _http =
+                self.forwarder
+                    .serve(cluster, |node| cluster.port(node, Endpoint::Http), substitute)?;
+            let _kmip = self.kmip.serve(cluster, |node| kmip::port(cluster, node), None)?;
             std::future::pending().await
         })
         .await

@@ -12,6 +12,9 @@ pub struct Plan {
     pub regions: BTreeMap<String, BTreeSet<u64>>,
     /// The order of the regions, which determines their ports.
     pub region_order: Vec<String>,
+    /// The account of the cluster's caller certificate and first AWS profile.
+    #[serde(default = "default_account")]
+    pub account: String,
     /// First port.
     pub port_base: u16,
     /// `development` or `production`.
@@ -32,6 +35,10 @@ pub struct Plan {
     pub log_filter: String,
 }
 
+fn default_account() -> String {
+    crate::cluster::ACCOUNT.to_owned()
+}
+
 fn default_log_filter() -> String {
     "info".to_owned()
 }
@@ -46,6 +53,7 @@ impl Plan {
                 .map(|r| ((*r).to_owned(), (1..=nodes).collect()))
                 .collect(),
             region_order: regions.iter().map(|r| (*r).to_owned()).collect(),
+            account: default_account(),
             port_base,
             mode: "development".to_owned(),
             snapshot_every_entries: None,
@@ -74,6 +82,7 @@ impl Plan {
             self.region_order.join(","),
             existing.region_order.join(","),
         );
+        compare("--account", self.account.clone(), existing.account.clone());
         compare("--nodes", self.node_counts(), existing.node_counts());
         compare(
             "--port-base",

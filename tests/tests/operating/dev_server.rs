@@ -1,6 +1,7 @@
 //! `kmsd dev` and the local cluster's demo: the ways to try Concord KMS on one machine.
 
 mod demo;
+mod fixtures;
 mod kmip;
 mod options;
 

@@ -55,7 +55,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-version",
         ],
     ),
-    ("kms-local-cluster", &["kms-client", "kms-proto", "kms-setup"]),
+    (
+        "kms-local-cluster",
+        &["kms-client", "kms-proto", "kms-setup", "kms-text"],
+    ),
 ];
 
 /// The server's crates. Each may use the listed ones and whatever those may use. All may use the crates in

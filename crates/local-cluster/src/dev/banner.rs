@@ -2,7 +2,7 @@
 
 use super::Options;
 use super::forwarder::Forwarder;
-use crate::cluster::{ACCOUNT, Cluster};
+use crate::cluster::Cluster;
 use anyhow::Context;
 use std::io::Write;
 
@@ -26,7 +26,10 @@ pub(super) fn print(
         Some(key) => (key.id.clone(), key.secret.clone()),
         None => generated_key(cluster)?,
     };
-    let mut text = format!("Concord KMS, for development only. Account {ACCOUNT}.\n\n");
+    let mut text = format!(
+        "Concord KMS, for development only. Account {}.\n\n",
+        options.account
+    );
     for (index, region) in cluster.regions().iter().enumerate() {
         text += &format!("  {region:<16} {}\n", url(index, region));
     }
@@ -46,6 +49,9 @@ pub(super) fn print(
         cluster.aws_credentials().display(),
         cluster.kmsctl_config().display(),
     );
+    if options.any_credentials {
+        text += "Credentials of another form, such as test and test, work too.\n\n";
+    }
     text += kmip_lines;
     text += &match options.folder {
         Some(_) => format!(
@@ -58,7 +64,12 @@ pub(super) fn print(
         writeln!(
             std::io::stderr(),
             "warning: {address} is reachable from other machines over unencrypted HTTP. Anyone on the network can \
-             read plaintexts, and anyone with the credentials below controls every key. Do not store real secrets."
+             read plaintexts, and {} controls every key. Do not store real secrets.",
+            if options.any_credentials {
+                "also"
+            } else {
+                "anyone with the credentials below"
+            }
         )?;
     }
     let mut out = std::io::stdout().lock();

@@ -3,7 +3,7 @@
 //! No API of a running node accepts a chosen secret. The key is therefore written into the stopped node's log
 //! by the hidden command `kmsd install-dev-key`, which works in development mode only.
 
-use crate::cluster::{ACCOUNT, Cluster};
+use crate::cluster::Cluster;
 use crate::names::NodeName;
 use anyhow::Context;
 use std::process::Stdio;
@@ -21,16 +21,21 @@ pub struct FixedAccessKey {
     pub(super) secret: String,
 }
 
+/// Whether `id` has the form of an access key id with this prefix.
+pub(super) fn is_access_key_id(id: &str, prefix: &str) -> bool {
+    let is_base32 = |byte| matches!(byte, b'A'..=b'Z' | b'2'..=b'7');
+    id.strip_prefix(prefix)
+        .is_some_and(|rest| rest.len() == 16 && rest.bytes().all(is_base32))
+}
+
 impl FixedAccessKey {
     /// Validates an id and a secret.
     ///
     /// # Errors
     /// If either is not in AWS's format. The error never contains the secret.
     pub fn new(id: &str, secret: &str) -> anyhow::Result<Self> {
-        let is_base32 = |byte| matches!(byte, b'A'..=b'Z' | b'2'..=b'7');
         anyhow::ensure!(
-            id.strip_prefix("AKIA")
-                .is_some_and(|rest| rest.len() == 16 && rest.bytes().all(is_base32)),
+            is_access_key_id(id, "AKIA"),
             "the access key id {id:?} must be AKIA and 16 characters of A-Z and 2-7, such as {EXAMPLE_ACCESS_KEY_ID}"
         );
         anyhow::ensure!(
@@ -51,7 +56,7 @@ impl FixedAccessKey {
     pub(super) async fn install(&self, cluster: &Cluster, home: &NodeName) -> anyhow::Result<()> {
         let mut child = tokio::process::Command::new(&cluster.binaries().kmsd)
             .args(["install-dev-key", "--access-key-id", &self.id, "--principal"])
-            .arg(format!("arn:aws:iam::{ACCOUNT}:user/developer"))
+            .arg(format!("arn:aws:iam::{}:user/developer", cluster.plan().account))
             .arg("--config")
             .arg(cluster.node(home).config())
             .stdin(Stdio::piped())
@@ -82,6 +87,8 @@ impl FixedAccessKey {
         for region in cluster.regions() {
             cluster.region_ready(region).await?;
         }
-        cluster.wait_for_access_key(ACCOUNT, &self.id).await
+        cluster
+            .wait_for_access_key(&cluster.plan().account, &self.id)
+            .await
     }
 }

@@ -4,7 +4,8 @@
 //! clients are exposed. The ports are bound first and served last, so a client that connects during startup
 //! waits until the access key and the seeded keys exist.
 
-use super::Options;
+use super::any_credentials::SigningProxy;
+use super::{FixedAccessKey, Options};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
 use anyhow::Context;
@@ -85,21 +86,32 @@ impl Forwarder {
             .collect()
     }
 
-    /// Forwards connections until the result is dropped.
-    pub(super) fn serve(&self, cluster: &Cluster, port: impl Fn(&NodeName) -> u16) -> JoinSet<()> {
+    /// Forwards connections until the result is dropped. With a `substitute`, it signs requests with foreign credentials again.
+    pub(super) fn serve(
+        &self,
+        cluster: &Cluster,
+        port: impl Fn(&NodeName) -> u16,
+        substitute: Option<&FixedAccessKey>,
+    ) -> anyhow::Result<JoinSet<()>> {
         let mut tasks = JoinSet::new();
         for (listener, node) in self.0.iter().zip(cluster.nodes()) {
-            tasks.spawn(accept(Arc::clone(listener), port(&node)));
+            let proxy = substitute
+                .map(|key| SigningProxy::new(port(&node), key))
+                .transpose()?;
+            tasks.spawn(accept(Arc::clone(listener), port(&node), proxy));
         }
-        tasks
+        Ok(tasks)
     }
 }
 
-async fn accept(listener: Arc<TcpListener>, node_port: u16) {
+async fn accept(listener: Arc<TcpListener>, node_port: u16, proxy: Option<Arc<SigningProxy>>) {
     loop {
         match listener.accept().await {
             // A failed connection concerns only its client, which sees it close.
-            Ok((client, _)) => drop(tokio::spawn(forward(client, node_port))),
+            Ok((client, _)) => match &proxy {
+                Some(proxy) => drop(tokio::spawn(Arc::clone(proxy).serve(client))),
+                None => drop(tokio::spawn(forward(client, node_port))),
+            },
             Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
         }
     }

@@ -2,7 +2,7 @@
 
 use super::forwarder::Forwarder;
 use crate::certificates::{Subject, VALID_FOR};
-use crate::cluster::{ACCOUNT, Cluster, Endpoint};
+use crate::cluster::{Cluster, Endpoint};
 use crate::console::without_tables;
 use crate::files::{read_text, write_private};
 use crate::forming::READY_WITHIN;
@@ -66,7 +66,7 @@ pub(super) async fn add_client(cluster: &Cluster, forwarder: &Forwarder) -> anyh
         .context("the cluster has no node")?;
     let uri = until("the KMIP client's user", READY_WITHIN, || async {
         let request = AddKmipClientRequest {
-            account_id: ACCOUNT.to_owned(),
+            account_id: cluster.plan().account.clone(),
             scope: SCOPE.to_owned(),
             user_name: "kmip-dev".to_owned(),
         };

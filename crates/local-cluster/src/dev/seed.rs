@@ -1,6 +1,6 @@
 //! `kmsd dev --seed`: creates the keys and aliases that a file lists.
 //!
-//! Key ids are random, so a key is identified by its first alias. If that alias exists, the key is reused and
+//! A key is identified by its id or, if that is random, by its first alias. A key that exists is reused and
 //! only its missing aliases and replicas are added.
 
 use crate::client::{Kms, exception};
@@ -9,6 +9,7 @@ use crate::files::read_toml;
 use crate::forming::READY_WITHIN;
 use crate::wait::until;
 use anyhow::Context;
+use kms_proto::admin::v1::{AdoptKeysRequest, KeyToAdopt};
 use kms_proto::kms::v1::{
     CreateAliasRequest, CreateKeyRequest, DescribeKeyRequest, KeyMetadata, ReplicateKeyRequest, Tag,
 };
@@ -18,28 +19,35 @@ use std::path::Path;
 
 /// A seed file that describes every field. The help prints it.
 pub const SEED_EXAMPLE: &str = r#"[[keys]]
-aliases = ["alias/app"]          # Required. The first alias identifies the key on later starts
+aliases = ["alias/app"]          # Required without key_id. The first then identifies the key on later starts
+key_id = "0d5c1e52-7a41-4c0e-9b53-6f1d2a9e8c37"   # Or mrk- and 32 hexadecimal digits. Default: random
+# material = "9f2c..."           # With key_id: hexadecimal, or a private key in PEM. Default: random
 description = "Application data"
 key_spec = "SYMMETRIC_DEFAULT"   # As in CreateKey
 key_usage = "ENCRYPT_DECRYPT"    # As in CreateKey
 tags = { team = "payments" }
 region = "us-east-1"             # Default: the first of --regions
 replicas = []                    # Regions that get a replica with the same aliases and tags
-multi_region = false             # Default: true if there are replicas
+multi_region = false             # Default: true with replicas, or with an mrk- id
 # policy = '''{ ... }'''         # Key policy in JSON. Default: the account has full access
 "#;
 
+const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
+
 /// The contents of a seed file.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Seed {
     #[serde(default)]
     keys: Vec<SeedKey>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SeedKey {
+    key_id: Option<String>,
+    material: Option<String>,
+    #[serde(default)]
     aliases: Vec<String>,
     description: Option<String>,
     key_spec: Option<String>,
@@ -55,10 +63,21 @@ struct SeedKey {
     multi_region: Option<bool>,
 }
 
+/// Removes the excerpt from a TOML error, because the line may hold key material.
+fn without_quoted_lines(error: anyhow::Error) -> anyhow::Error {
+    let text = format!("{error:#}");
+    let is_excerpt = |line: &str| {
+        let rest = line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit());
+        rest.starts_with('|')
+    };
+    let kept = Vec::from_iter(text.lines().filter(|line| !is_excerpt(line)));
+    anyhow::anyhow!(kept.join(": "))
+}
+
 impl Seed {
     /// Reads a seed file and checks it against the regions that will run.
     pub(super) fn read(path: &Path, regions: &[String]) -> anyhow::Result<Self> {
-        let mut seed: Self = read_toml(path)?;
+        let mut seed: Self = read_toml(path).map_err(without_quoted_lines)?;
         let mut aliases = BTreeSet::new();
         for (number, key) in (1..).zip(&mut seed.keys) {
             if key.region.is_empty() {
@@ -74,16 +93,38 @@ impl Seed {
     pub(super) async fn apply(&self, cluster: &Cluster) -> anyhow::Result<()> {
         for key in &self.keys {
             let applied = key.apply(cluster).await;
-            applied.with_context(|| format!("cannot seed {}", key.aliases[0]))?;
+            applied.with_context(|| format!("cannot seed {}", key.name()))?;
         }
         Ok(())
     }
 }
 
 impl SeedKey {
-    /// Validates the entry, and adds its (region, alias) pairs to `taken`.
+    /// Validates the entry, and adds its id and its (region, alias) pairs to `taken`.
     fn check(&self, regions: &[String], taken: &mut BTreeSet<(String, String)>) -> anyhow::Result<()> {
-        anyhow::ensure!(!self.aliases.is_empty(), "it needs at least one alias");
+        match &self.key_id {
+            Some(id) => {
+                anyhow::ensure!(
+                    taken.insert((String::new(), id.clone())),
+                    "key_id {id:?} is listed twice"
+                );
+                anyhow::ensure!(
+                    self.is_multi_region() == id.starts_with("mrk-"),
+                    "key_id must begin with mrk- if and only if the key is multi-Region"
+                );
+            }
+            None => {
+                anyhow::ensure!(
+                    !self.aliases.is_empty(),
+                    "it needs a key_id, or at least one alias"
+                );
+                anyhow::ensure!(
+                    self.material.is_none(),
+                    "material needs a key_id, because ciphertexts contain it"
+                );
+            }
+        }
+        self.material()?;
         anyhow::ensure!(
             self.is_multi_region() || self.replicas.is_empty(),
             "it has replicas, so multi_region cannot be false"
@@ -103,7 +144,26 @@ impl SeedKey {
     }
 
     fn is_multi_region(&self) -> bool {
-        self.multi_region.unwrap_or(!self.replicas.is_empty())
+        self.multi_region
+            .unwrap_or(!self.replicas.is_empty() || self.name().starts_with("mrk-"))
+    }
+
+    /// The id or the alias that identifies the key.
+    fn name(&self) -> &str {
+        self.key_id
+            .as_ref()
+            .or(self.aliases.first())
+            .map_or("", String::as_str)
+    }
+
+    fn spec(&self) -> &str {
+        self.key_spec.as_deref().unwrap_or(SYMMETRIC)
+    }
+
+    fn material(&self) -> anyhow::Result<Vec<u8>> {
+        self.material
+            .as_ref()
+            .map_or(Ok(Vec::new()), |text| super::material::decode(text, self.spec()))
     }
 
     fn tags(&self) -> Vec<Tag> {
@@ -115,8 +175,11 @@ impl SeedKey {
     }
 
     async fn apply(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        if let Some(id) = &self.key_id {
+            self.adopt(cluster, id).await?;
+        }
         let mut primary = client(cluster, &self.region)?;
-        let key = match describe(&mut primary, &self.aliases[0]).await? {
+        let key = match describe(&mut primary, self.name()).await? {
             Some(key) => self.check_matches(key)?,
             None => self.create(&mut primary).await?,
         };
@@ -156,6 +219,52 @@ impl SeedKey {
         Ok(())
     }
 
+    /// Creates the key with its chosen id, unless it exists.
+    async fn adopt(&self, cluster: &Cluster, id: &str) -> anyhow::Result<()> {
+        let usage = self
+            .key_usage
+            .as_deref()
+            .or((self.spec() == SYMMETRIC).then_some("ENCRYPT_DECRYPT"));
+        let key = KeyToAdopt {
+            arn: format!("arn:aws:kms:{}:{}:key/{id}", self.region, cluster.plan().account),
+            key_spec: self.spec().to_owned(),
+            key_usage: usage.context("this key_spec needs a key_usage")?.to_owned(),
+            origin: "AWS_KMS".to_owned(),
+            description: self.description.clone().unwrap_or_default(),
+            policy: self.policy.clone().unwrap_or_default(),
+            tags: self.tags.clone(),
+            aliases: self.aliases.clone(),
+            enabled: true,
+            primary_region: self.is_multi_region().then(|| self.region.clone()),
+            material: self.material()?,
+            ..Default::default()
+        };
+        let request = AdoptKeysRequest {
+            keys: vec![key],
+            development: true,
+            ..Default::default()
+        };
+        let admin = cluster.admin(&cluster.leader(&self.region).await?)?;
+        // The other regions must respond, and one may just have restarted.
+        let response = until("the key's adoption", READY_WITHIN, || async {
+            admin
+                .clone()
+                .adopt_keys(request.clone())
+                .await
+                .map_err(|status| rejection(&status))
+        })
+        .await?
+        .into_inner();
+        if let Some(rejected) = response.rejected.first() {
+            anyhow::bail!("{}", rejected.reason);
+        }
+        anyhow::ensure!(
+            response.deleted_key_arns.is_empty(),
+            "the key was deleted. Use another key_id, or an empty --folder"
+        );
+        Ok(())
+    }
+
     async fn create(&self, kms: &mut Kms) -> anyhow::Result<KeyMetadata> {
         let request = CreateKeyRequest {
             description: self.description.clone(),
@@ -180,14 +289,14 @@ impl SeedKey {
     fn check_matches(&self, key: KeyMetadata) -> anyhow::Result<KeyMetadata> {
         let is_multi_region = key.multi_region.unwrap_or(false);
         anyhow::ensure!(
-            self.key_spec.as_deref().unwrap_or("SYMMETRIC_DEFAULT") == key.key_spec
+            self.spec() == key.key_spec
                 && self
                     .key_usage
                     .as_ref()
                     .is_none_or(|usage| *usage == key.key_usage)
                 && self.is_multi_region() == is_multi_region,
-            "the alias already points to a different kind of key (key_spec {}, key_usage {}, multi_region \
-             {is_multi_region}). Use another alias, or an empty --folder",
+            "it already names a different kind of key (key_spec {}, key_usage {}, multi_region \
+             {is_multi_region}). Use another name, or an empty --folder",
             key.key_spec,
             key.key_usage
         );

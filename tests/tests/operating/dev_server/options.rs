@@ -24,7 +24,11 @@ fn blocks(wanted: &str) -> impl Iterator<Item = &'static str> {
 }
 
 /// Runs `kmsd dev`, expects it to fail, and returns its error.
-fn startup_error(ports: &PortBlock, arguments: &[&str], secret: Option<&str>) -> anyhow::Result<String> {
+pub(super) fn startup_error(
+    ports: &PortBlock,
+    arguments: &[&str],
+    secret: Option<&str>,
+) -> anyhow::Result<String> {
     // `timeout` ends a server that starts although it should not.
     let output = Command::new("timeout")
         .arg("60")
@@ -162,6 +166,10 @@ fn invalid_options_and_seeds_are_rejected_before_startup() -> anyhow::Result<()>
             "unknown field `spec`",
         ),
         ("aliases = []", "at least one alias"),
+        ("aliases = [\"alias/a\"]\nmaterial = \"00\"", "needs a key_id"),
+        ("key_id = \"a\"\nmaterial = \"xy\"", "must be hexadecimal"),
+        ("key_id = \"a\"\nmulti_region = true", "must begin with mrk-"),
+        ("key_id = \"a\"\n[[keys]]\nkey_id = \"a\"", "listed twice"),
         ("aliases = [\"a\"]", "must start with"),
         ("aliases = [\"alias/a\", \"alias/a\"]", "listed twice"),
         (

@@ -168,6 +168,9 @@ async fn run_compose_service(image: &Image, tools: &Path) -> anyhow::Result<()> 
     let published = service["ports"].as_array().context("no ports")?;
     assert!(published.iter().all(|port| port["host_ip"] == "127.0.0.1"));
 
+    let seed = service["volumes"][1]["source"].as_str().context("no seed")?;
+    fs::copy(seed, image.root.join("seed.toml"))?;
+
     // The container shares this machine's network, so it gets loopback ports of its own.
     let ports = PortBlock::take()?;
     let port = ports.base() + 300;

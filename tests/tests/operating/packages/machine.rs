@@ -37,10 +37,16 @@ async fn keys_outlive_restarts_under_docker_and_systemd() -> anyhow::Result<()> 
     let files = scratch.path().join("files");
     make_packages(&files, Some(&image_base))?;
     std::fs::write(files.join("compose.yaml"), COMPOSE)?;
+    std::fs::write(
+        files.join("seed.toml"),
+        include_str!("../../../../examples/seed.toml"),
+    )?;
     std::fs::write(files.join("topology.toml"), TOPOLOGY)?;
     let mut guest = Guest::boot(&tools, &files, scratch.path()).await?;
     guest
-        .run(&format!("cp {FILES}/{{compose.yaml,topology.toml}} ."))
+        .run(&format!(
+            "cp {FILES}/{{compose.yaml,topology.toml}} . && install -D {FILES}/seed.toml examples/seed.toml"
+        ))
         .await?;
 
     check_compose(&mut guest).await?;

@@ -2,6 +2,8 @@
 
 use anyhow::Context;
 use clap::Args;
+use kms_domain::vocabulary::AccountId;
+use kms_local_cluster::cluster::ACCOUNT;
 use kms_local_cluster::dev::{
     EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY, FixedAccessKey, Options, SEED_EXAMPLE,
 };
@@ -40,6 +42,12 @@ pub(crate) struct Dev {
     /// Create the keys and aliases in this TOML file, unless they exist
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
+    /// The account that owns the keys: 12 digits
+    #[arg(long, value_name = "ID", default_value = ACCOUNT)]
+    account: AccountId,
+    /// Accept credentials such as test and test at the --listen address, as if they were the fixed access key
+    #[arg(long, requires = "listen")]
+    any_credentials: bool,
     /// Use a fixed access key instead of a random one; by default the public example key below
     #[arg(long)]
     fixed_credentials: bool,
@@ -59,6 +67,8 @@ impl Dev {
         let options = Options {
             kmsd: std::env::current_exe()?,
             access_key: self.access_key()?,
+            any_credentials: self.any_credentials,
+            account: self.account.to_string(),
             regions: self.regions,
             port_base: self.port_base,
             folder: self.folder,
@@ -82,7 +92,9 @@ impl Dev {
                 .into_string()
                 .ok()
                 .context("the secret access key is not text")?,
-            (None, None) if self.fixed_credentials => EXAMPLE_SECRET_ACCESS_KEY.to_owned(),
+            (None, None) if self.fixed_credentials || self.any_credentials => {
+                EXAMPLE_SECRET_ACCESS_KEY.to_owned()
+            }
             (None, None) if self.access_key_id.is_some() => anyhow::bail!(
                 "the access key id needs a secret: set {SECRET_VARIABLE}, or use --secret-access-key-file or \
                  --fixed-credentials"
