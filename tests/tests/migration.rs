@@ -2,3 +2,5 @@
 
 mod aws;
 mod guards;
+mod leaving;
+mod vault;

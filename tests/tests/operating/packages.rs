@@ -140,6 +140,7 @@ async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
         "usr/share/bash-completion/completions/kmsctl",
         "usr/share/doc/concord-kms/cluster-configs/single-node/node-1.toml",
         "usr/share/doc/concord-kms/copyright",
+        "usr/share/doc/concord-kms/examples/read_backup.py",
     ] {
         assert!(root.join(installed).is_file(), "{installed}");
     }
