@@ -364,6 +364,14 @@ async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
         let error = sites.kmsctl(&line).unwrap_err().to_string();
         assert!(error.contains("is a witness"), "{error}");
     }
+    let user = format!("arn:aws:iam::{ACCOUNT}:user/database");
+    for (context, command) in [(LOST, "add --reason test"), (WITNESS, "remove")] {
+        let printed = sites.kmsctl(&format!("-c {context} blocks {command} {user} --all-regions"))?;
+        assert!(
+            printed.contains(LOST) && printed.contains(SUCCESSOR) && !printed.contains(WITNESS),
+            "{printed}"
+        );
+    }
     sites.kill(WITNESS)?;
     use_everything("after").await?;
     sites

@@ -1,6 +1,6 @@
 //! `kmsctl blocks add` and `remove` with `--all-regions`.
 
-use kms_proto::admin::v1::RegionStatusResponse;
+use kms_proto::admin::v1::{PeerHealth, RegionStatusResponse};
 use serde_json::json;
 use tokio::task::LocalSet;
 use tonic::Code;
@@ -41,14 +41,17 @@ pub(super) async fn remove(session: &Session, who: &str) -> Result<(), Failure> 
     report(session, outcomes, &format!("{who} is no longer blocked"), &[])
 }
 
-/// Makes a call in the selected region and in all its peers at the same time.
+/// Makes a call in the selected region and in all its peers at the same time. A witness has no identity to block.
 async fn in_all_regions<T: 'static>(
     session: &Session,
     call: impl AsyncFnOnce(Connection) -> Result<T, Failure> + Clone + 'static,
 ) -> Result<Outcomes<T>, Failure> {
     let (connection, known) = first_region(session).await?;
-    let peers = peers_of(&known).map(|peer| (peer.to_owned(), session.admin_of(peer, TIMEOUT)));
-    let regions = std::iter::once((known.region.clone(), Ok(connection))).chain(peers);
+    let is_site = known.health.as_ref().is_some_and(|health| !health.witness);
+    let own = is_site.then(|| (known.region.clone(), Ok(connection)));
+    let sites = peers_of(&known).filter(|peer| !peer.witness);
+    let peers = sites.map(|peer| (peer.region.clone(), session.admin_of(&peer.region, TIMEOUT)));
+    let regions = own.into_iter().chain(peers);
     let calls = regions.map(|(region, connection)| {
         let (call, cluster) = (call.clone(), known.cluster.clone());
         async move {
@@ -82,7 +85,7 @@ async fn first_region(session: &Session) -> Result<(Connection, RegionStatusResp
         if let Ok(connection) = session.admin_of(name, TIMEOUT)
             && let Ok(node) = query_node(&connection).await
             && node.region == *name
-            && peers_of(&node).any(|peer| peer == selected)
+            && peers_of(&node).any(|peer| peer.region == selected)
         {
             return Ok((connection, node));
         }
@@ -90,11 +93,8 @@ async fn first_region(session: &Session) -> Result<(Connection, RegionStatusResp
     Err(failure)
 }
 
-fn peers_of(node: &RegionStatusResponse) -> impl Iterator<Item = &str> {
-    node.health
-        .iter()
-        .flat_map(|health| &health.peers)
-        .map(|peer| peer.region.as_str())
+fn peers_of(node: &RegionStatusResponse) -> impl Iterator<Item = &PeerHealth> {
+    node.health.iter().flat_map(|health| &health.peers)
 }
 
 /// Prints the regions that have confirmed the change, and fails unless all have. Those in `shared_with` receive it from
