@@ -310,7 +310,16 @@ impl AdminCall {
         let secret = secret(request.secret)?;
         let name: SealName = request.name.parse().map_err(refusal)?;
         self.seals.reconfigure().await?;
-        let missing = || conflict(format!("this node has no seal named \"{name}\""));
+        let missing = || {
+            let config = self.seals.store().config();
+            let file = config.files().find(|(entry, _)| **entry == name);
+            let cause =
+                file.map(|(_, path)| format!(": {} is missing, or has another root key", path.display()));
+            conflict(format!(
+                "this node has no seal named \"{name}\"{}",
+                cause.unwrap_or_default()
+            ))
+        };
         let seal = self.find_seal(&name).await?.ok_or_else(missing)?;
         if seal.provider().is_automatic() == secret.is_some() {
             let verb = if secret.is_some() { "takes no" } else { "needs its" };

@@ -54,7 +54,10 @@ async fn wrong_shares_are_explained_limited_and_audited() -> anyhow::Result<()> 
     );
     fs::rename(&key_file, &kept)?;
     // A lost file is reported although the shares remain. The test makes the nodes check now.
-    assert_fails(seal(&cluster, REGION, &["test", "file"]), &["no seal named"]);
+    assert_fails(
+        seal(&cluster, REGION, &["test", "file"]),
+        &["no seal named", "root.key is missing"],
+    );
     assert_eq!(
         problems(&cluster, &["seal_failing"]).await?[0]["Severity"],
         "warning"
