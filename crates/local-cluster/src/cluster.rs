@@ -92,13 +92,7 @@ impl Cluster {
             return Ok(existing);
         }
         private_folder(folder)?;
-        let folder = folder.canonicalize()?;
-        let cluster = Self {
-            folder,
-            binaries,
-            plan,
-            environment: BTreeMap::new(),
-        };
+        let cluster = Self::of_files(&folder.canonicalize()?, binaries, plan);
         cluster.issue_caller_certificates()?;
         for region in &cluster.plan.region_order {
             private_folder(&cluster.folder.join(region))?;
@@ -133,12 +127,17 @@ impl Cluster {
         })?;
         let plan =
             serde_json::from_slice(&text).with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(Self {
-            folder: folder.canonicalize()?,
+        Ok(Self::of_files(&folder.canonicalize()?, binaries, plan))
+    }
+
+    /// Returns the cluster whose files the caller puts in `folder`, which must be an absolute path.
+    pub fn of_files(folder: &Path, binaries: Binaries, plan: Plan) -> Self {
+        Self {
+            folder: folder.to_owned(),
             binaries,
             plan,
             environment: BTreeMap::new(),
-        })
+        }
     }
 
     /// The cluster's folder.

@@ -286,6 +286,7 @@ mod tests {
             include_str!("../Cargo.toml"),
             include_str!("../../service/Cargo.toml"),
             include_str!("../../server/Cargo.toml"),
+            include_str!("../../tasks/Cargo.toml"),
         ] {
             let manifest: toml::Table = toml::from_str(manifest).unwrap();
             let features = manifest["features"].as_table().unwrap();

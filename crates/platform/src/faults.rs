@@ -23,6 +23,22 @@ pub fn lowers_hsm_limits() -> bool {
     *FAULT == "low-hsm-limits"
 }
 
+/// Returns whether the `unchecked-restart` fault is active, which hides what would prevent a node's next start.
+pub(crate) fn hides_restart_problems() -> bool {
+    *FAULT == "unchecked-restart"
+}
+
+/// Returns whether the `unshared-revocations` fault is active, with which a node neither fetches the certificate
+/// revocations that it has missed, nor reports those that it has.
+pub fn hides_revocations() -> bool {
+    *FAULT == "unshared-revocations"
+}
+
+/// Returns whether the `skipped-rehearsal` fault is active, which proves a restore without reading the backup.
+pub fn skips_rehearsals() -> bool {
+    *FAULT == "skipped-rehearsal"
+}
+
 /// Returns the commit that the node must report instead of its own.
 pub fn commit() -> Option<&'static str> {
     static COMMIT: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("CONCORD_FAULT_COMMIT").ok());

@@ -53,6 +53,10 @@ impl RestartCheck {
 
     /// Returns the reasons why the node would not start.
     pub async fn problems(&self) -> Vec<String> {
+        #[cfg(feature = "faults")]
+        if crate::faults::hides_restart_problems() {
+            return Vec::new();
+        }
         let mut latest = self.latest.clone();
         if latest.borrow_and_update().0.elapsed() > RESULT_AGE_MAX {
             self.wanted.notify_one();

@@ -27,6 +27,11 @@ const LISTS_MAX: usize = 1_024;
 
 /// Enforces the lists in the state, which a restored node has nowhere else, and starts the exchange.
 pub fn start(raft: &Node, replication: &kms_replication::Handle, tls: &ListenerTls, clock: &Clock) {
+    #[cfg(feature = "faults")]
+    if kms_platform::faults::hides_revocations() {
+        let _ = tls.first_fetch.set(());
+        return;
+    }
     let mut exchange = Exchange {
         raft: raft.clone(),
         tls: tls.clone(),

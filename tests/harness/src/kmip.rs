@@ -25,8 +25,8 @@ use tokio::process::Command;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// One of the spare ports of each node.
-const PORT_OFFSET: u16 = 8;
+/// The distance from the client listener's port, as in a topology.
+const PORT_OFFSET: u16 = 7;
 const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Returns the port of a node's KMIP listener.

@@ -120,6 +120,19 @@ pub fn drop_large_packets(cluster: &Cluster, node: &NodeName, bytes: u16) -> any
     run_inside("nft", &[&rules])
 }
 
+/// Drops the packets of all connections to the replication listeners of these regions.
+///
+/// # Errors
+/// Fails outside a namespace, or if `nft` fails.
+pub fn drop_replication(cluster: &Cluster, regions: &[&str]) -> anyhow::Result<()> {
+    let mut rules = FLUSH.to_owned();
+    for node in regions.iter().flat_map(|region| cluster.nodes_of(region)) {
+        let port = cluster.port(&node, Endpoint::Replication);
+        rules += &format!("add rule inet faults drops tcp dport {port} drop;");
+    }
+    run_inside("nft", &[&rules])
+}
+
 /// A limit on the bandwidth towards one port. Dropping it removes the limit.
 #[derive(Debug)]
 pub struct BandwidthLimit(());

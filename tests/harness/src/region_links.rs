@@ -18,7 +18,7 @@ const CALL_WITHIN: Duration = Duration::from_secs(10);
 
 /// The proxied links between all regions of a cluster. Once this is dropped, the regions cannot reach each
 /// other.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RegionLinks {
     /// Keyed by calling region and target region.
     links: BTreeMap<(String, String), Vec<FaultProxy>>,

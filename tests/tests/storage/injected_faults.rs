@@ -3,9 +3,11 @@
 use crate::storage::power_cut::cut_power;
 use kms_harness::block_device::available;
 use kms_harness::faults;
+use kms_harness::namespace::isolated;
 use kms_harness::summary::{figure, skipped};
 use kms_harness::test_cluster::TestCluster;
 use kms_test_tools::chaos::plan::Plan;
+use kms_test_tools::chaos::production;
 use kms_test_tools::chaos::run::run;
 use std::time::Instant;
 
@@ -62,4 +64,51 @@ async fn power_cut_test_detects_a_skipped_sync() -> anyhow::Result<()> {
     );
     cluster.passed();
     Ok(())
+}
+
+/// Runs one step on a production installation whose nodes have a fault, which must break this claim of status.
+async fn assert_oracle_detects(fault: &str, step: &str, claim: &str) -> anyhow::Result<()> {
+    let mut plan = production::plan::Plan::of_steps(1, vec![step.parse().map_err(anyhow::Error::msg)?]);
+    plan.planted = Some(fault.to_owned());
+    if let Some(report) = Box::pin(production::run(plan, std::io::stderr())).await? {
+        assert!(
+            report.text().contains(&format!("BROKEN: {claim}")),
+            "{}",
+            report.text()
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn status_oracle_detects_a_skipped_rehearsal() -> anyhow::Result<()> {
+    let claim = "a copy of the store restores every used key";
+    isolated(7, async || {
+        assert_oracle_detects("skipped-rehearsal", "alter-backup", claim).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn status_oracle_detects_an_unshared_revocation() -> anyhow::Result<()> {
+    let (step, claim) = (
+        "revoke-operator+leave-out",
+        "no revoked credential works anywhere",
+    );
+    isolated(7, async || {
+        assert_oracle_detects("unshared-revocations", step, claim).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn status_oracle_detects_an_unchecked_restart() -> anyhow::Result<()> {
+    let claim = "every node can restart";
+    isolated(7, async || {
+        assert_oracle_detects("unchecked-restart", "omit-private-key", claim).await
+    })
+    .await
 }

@@ -9,6 +9,7 @@
 //! - `settle` restarts everything, waits for convergence and reads the end state.
 //! - `validate` (the oracle) checks the history against the end state, without access to the cluster.
 //! - `report` prints the verdict.
+//! - `production` adds an operator to the faults, on an installation from `kmsctl setup`.
 //!
 //! A request without a definite response has an *unknown* outcome. It may or may not have taken effect, and
 //! may still do so within [`history::LATE_EFFECT_MAX`]. It counts neither as a violation nor as an
@@ -17,6 +18,7 @@
 pub mod faults;
 pub mod history;
 pub mod plan;
+pub mod production;
 pub mod report;
 mod restore;
 pub mod roster;

@@ -151,6 +151,10 @@ impl ReloadingTls {
 
     /// Summarizes the revocations of each trusted CA, from both the configured and the kept lists.
     pub fn revoked(&self) -> Vec<Revoked> {
+        #[cfg(feature = "faults")]
+        if crate::faults::hides_revocations() {
+            return Vec::new();
+        }
         let kept = self.kept_lists();
         let summarize = |(issuer, configured): ([u8; 32], &BTreeSet<Vec<u8>>)| {
             let lists = kept.iter().filter(|list| list.issuer == issuer);

@@ -65,6 +65,10 @@ fn record(backups: &Backups, base: Backup, result: Result<(), StoreError>) {
 }
 
 async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<(), StoreError> {
+    #[cfg(feature = "faults")]
+    if kms_platform::faults::skips_rehearsals() {
+        return Ok(());
+    }
     let store = BackupStore::open(&backups.config)?.with_patience(PATIENCE);
     let creator = backups.creator.clone();
     let result = background::run(async move || rehearse(&store, &creator, &base).await).await?;

@@ -10,12 +10,13 @@ use kms_harness::summary::skipped;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::{block_device, namespace, packet_filter};
 use kms_test_tools::chaos::plan::{FaultKind, Plan};
+use kms_test_tools::chaos::production;
 use kms_test_tools::chaos::report::Verdict;
 use kms_test_tools::chaos::run::run;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Low enough that snapshots and log purges happen under load during a run.
 const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
@@ -44,6 +45,22 @@ struct Arguments {
     /// binary simulates a newer version.
     #[arg(long)]
     other_program: Option<PathBuf>,
+    /// Let an operator work on an installation from `kmsctl setup`, and test what `kmsctl status` claims. Needs root,
+    /// and the tools of scripts/install-test-tools.
+    #[arg(long, conflicts_with_all = ["long", "only", "other_program"])]
+    production: bool,
+    /// Take random steps for this long, instead of the few that CI runs.
+    #[arg(long, requires = "production", value_parser = clap::value_parser!(u64).range(1..=60))]
+    minutes: Option<u64>,
+    /// Take these steps, each as a run prints it: TASK[+MISHAP][@SITE][!]. With `!`, all nodes restart afterwards.
+    #[arg(
+        long,
+        requires = "production",
+        conflicts_with = "minutes",
+        value_delimiter = ','
+    )]
+    #[arg(default_value = production::plan::Plan::SHORT)]
+    steps: Vec<production::plan::Step>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -70,6 +87,9 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
     let began = Instant::now();
     let seed = arguments.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+    if arguments.production {
+        return Box::pin(run_production(arguments, seed)).await;
+    }
     let mut cluster = TestCluster::make("chaos", &THREE_REGIONS, 3, |plan| {
         plan.snapshot_every_entries = Some(SNAPSHOT_EVERY_ENTRIES);
     })
@@ -138,4 +158,17 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         writeln!(out, "logs: {}/<region>/node-<id>/kmsd.log", folder.display())?;
     }
     Ok(ExitCode::from(verdict.exit_code()))
+}
+
+async fn run_production(arguments: &Arguments, seed: u64) -> anyhow::Result<ExitCode> {
+    let mut plan = match arguments.minutes {
+        Some(minutes) => production::plan::Plan::lasting(seed, Duration::from_secs(60 * minutes)),
+        None => production::plan::Plan::of_steps(seed, arguments.steps.clone()),
+    };
+    plan.keep = arguments.keep;
+    let Some(report) = production::run(plan, std::io::stdout()).await? else {
+        return Ok(ExitCode::from(Verdict::Invalid.exit_code()));
+    };
+    write!(std::io::stdout(), "{}", report.text())?;
+    Ok(ExitCode::from(report.verdict().exit_code()))
 }

@@ -57,11 +57,11 @@ pub struct FaultInjector<'a> {
 }
 
 impl<'a> FaultInjector<'a> {
-    /// Inserts proxies between the regions, and creates a probe key in each region.
+    /// Creates a probe key in each region.
     ///
     /// # Errors
     /// Fails if a region does not respond.
-    pub async fn new(cluster: &'a mut Cluster, publisher: Publisher, plan: &Plan) -> anyhow::Result<Self> {
+    pub async fn new(cluster: &'a mut Cluster, publisher: Publisher, seed: u64) -> anyhow::Result<Self> {
         let mut probes = BTreeMap::new();
         for region in cluster.regions() {
             let node = cluster
@@ -80,13 +80,28 @@ impl<'a> FaultInjector<'a> {
             probes.insert(region.clone(), key.key_id);
         }
         Ok(Self {
-            links: RegionLinks::between(cluster).await?,
+            links: RegionLinks::default(),
             cluster,
             publisher,
-            random: SmallRng::seed_from_u64(plan.seed),
-            other_program: plan.other_program.clone(),
+            random: SmallRng::seed_from_u64(seed),
+            other_program: None,
             probes,
         })
+    }
+
+    /// Like [`Self::new`], and inserts the proxies that faults between the regions need.
+    ///
+    /// # Errors
+    /// Fails if a region does not respond.
+    pub async fn for_plan(
+        cluster: &'a mut Cluster,
+        publisher: Publisher,
+        plan: &Plan,
+    ) -> anyhow::Result<Self> {
+        let mut injector = Self::new(cluster, publisher, plan.seed).await?;
+        injector.links = RegionLinks::between(injector.cluster).await?;
+        injector.other_program.clone_from(&plan.other_program);
+        Ok(injector)
     }
 
     /// The cluster.

@@ -303,6 +303,11 @@ impl Finding {
             what: what.into(),
         }
     }
+
+    /// Creates a finding that quotes an error with its causes.
+    pub fn broken(guarantee: &'static str, error: &anyhow::Error) -> Self {
+        Self::new(guarantee, format!("{error:#}"))
+    }
 }
 
 #[derive(Debug, Default)]

@@ -32,6 +32,16 @@ impl Verdict {
             Self::Invalid => 3,
         }
     }
+
+    /// Returns the last line of a report.
+    pub fn line(self, seed: u64, took: Duration) -> String {
+        let verdict = match self {
+            Self::Passed => "PASSED: every guarantee held",
+            Self::Failed => "FAILED: a guarantee was violated",
+            Self::Invalid => "INVALID: too few operations or faults for a conclusive result",
+        };
+        format!("\n{verdict} (seed {seed}, {:.0} s)\n", took.as_secs_f64())
+    }
 }
 
 /// Counts of the checks performed.
@@ -289,16 +299,6 @@ impl Report {
         for (guarantee, count) in shown.iter().filter(|(_, count)| **count > SHOWN_PER_GUARANTEE) {
             writeln!(text, "BROKEN: {guarantee}: {} more", count - SHOWN_PER_GUARANTEE)?;
         }
-        let verdict = match self.verdict() {
-            Verdict::Passed => "PASSED: every guarantee held",
-            Verdict::Failed => "FAILED: a guarantee was violated",
-            Verdict::Invalid => "INVALID: too few operations or faults for a conclusive result",
-        };
-        writeln!(
-            text,
-            "\n{verdict} (seed {}, {:.0} s)",
-            self.plan.seed,
-            self.took.as_secs_f64()
-        )
+        text.write_str(&self.verdict().line(self.plan.seed, self.took))
     }
 }

@@ -30,7 +30,7 @@ pub struct Node {
 type Lists = Arc<BTreeMap<Name, Vec<Node>>>;
 
 /// Publishes the nodes of all regions.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default)]
 pub struct Publisher {
     sender: watch::Sender<Lists>,
 }

@@ -41,7 +41,7 @@ pub async fn run(
     let (publisher, roster) = roster(cluster)?;
     let history = Arc::new(History::default());
     let keys = Arc::new(Keys::default());
-    let mut injector = FaultInjector::new(cluster, publisher, &plan).await?;
+    let mut injector = FaultInjector::for_plan(cluster, publisher, &plan).await?;
     let (kmip, kmip_clients) = KmipLoad::start(injector.cluster(), plan.seed, &history, &roster).await?;
     let (protected, protected_callers) = ProtectedLoad::start(injector.cluster(), &roster).await?;
     let load = Load::start(&plan, &history, &keys, &roster);
@@ -126,10 +126,7 @@ pub async fn run(
                 checks.restored_ciphertexts = decrypted;
                 found.extend(failures);
             }
-            Err(error) => found.push(Finding::new(
-                "the backup store restores the region",
-                format!("{error:#}"),
-            )),
+            Err(error) => found.push(Finding::broken("the backup store restores the region", &error)),
         }
     }
     checks.claims = u64::try_from(history.all_claims().len()).unwrap_or(u64::MAX);
@@ -170,10 +167,7 @@ async fn check_end_state(
 ) -> (Vec<Finding>, Observed) {
     let mut findings = Vec::new();
     if let Err(error) = heal(cluster, roster, CONVERGED_WITHIN).await {
-        findings.push(Finding::new(
-            "regions converge after recovery",
-            format!("{error:#}"),
-        ));
+        findings.push(Finding::broken("regions converge after recovery", &error));
     }
     let events = history.events();
     let (late, tested) = disabled_keys::late_uses(&events);
@@ -185,18 +179,12 @@ async fn check_end_state(
             checks.audited_items = checked;
             findings.extend(miscounted);
         }
-        Err(error) => findings.push(Finding::new(
-            "every audit trail can be read",
-            format!("{error:#}"),
-        )),
+        Err(error) => findings.push(Finding::broken("every audit trail can be read", &error)),
     }
     let observed = match observe(roster).await {
         Ok(observed) => observed,
         Err(error) => {
-            findings.push(Finding::new(
-                "the recovered cluster serves requests",
-                format!("{error:#}"),
-            ));
+            findings.push(Finding::broken("the recovered cluster serves requests", &error));
             return (findings, Observed::new());
         }
     };
@@ -205,10 +193,7 @@ async fn check_end_state(
     checks.changes = changes;
     findings.extend(lost);
     if let Err(error) = enable_all(roster, &observed).await {
-        findings.push(Finding::new(
-            "the recovered cluster serves requests",
-            format!("{error:#}"),
-        ));
+        findings.push(Finding::broken("the recovered cluster serves requests", &error));
     }
     let (decrypted, failures) = decrypt_all(roster, history, &observed).await;
     checks.ciphertexts = decrypted;

@@ -53,16 +53,31 @@ impl KmipLoad {
         roster: &Roster,
     ) -> anyhow::Result<(Arc<Self>, JoinSet<()>)> {
         cluster.create_administrator(ACCOUNT).await?;
+        let files = add_client(cluster, "chaos", "database")?;
+        Self::start_as(cluster.client_ca(), files, seed, history, roster).await
+    }
+
+    /// Like [`Self::start`], for an existing client.
+    ///
+    /// # Errors
+    /// Fails if the cluster does not serve.
+    pub async fn start_as(
+        ca: PathBuf,
+        files: CertificateFiles,
+        seed: u64,
+        history: &Arc<History>,
+        roster: &Roster,
+    ) -> anyhow::Result<(Arc<Self>, JoinSet<()>)> {
         let load = Arc::new(Self {
-            ca: cluster.client_ca(),
-            files: add_client(cluster, "chaos", "database")?,
+            ca,
+            files,
             history: Arc::clone(history),
             objects: Mutex::default(),
             searches: AtomicU64::new(0),
             began: Instant::now(),
         });
         let first = roster
-            .nodes(&cluster.regions()[0])
+            .nodes(roster.regions().first().context("there is no region")?)
             .pop()
             .context("the region has no nodes")?;
         until("the first KMIP key", SETTLED, || async {
@@ -88,19 +103,33 @@ impl KmipLoad {
 
     /// Checks that a region serves every key, and returns the number of keys and of all successful searches so far.
     pub async fn check_region(&self, roster: &Roster, region: &str) -> (usize, u64) {
-        let objects = self.objects().clone();
-        let checked = until("every KMIP key", SETTLED, || async {
+        let count = self.key_count();
+        if let Err(error) = self.find_first(count, roster, region).await {
+            self.report(format!("{region}: {error:#}"));
+        }
+        (count, self.searches.load(Ordering::Relaxed))
+    }
+
+    /// Returns the number of acknowledged keys.
+    pub fn key_count(&self) -> usize {
+        self.objects().len()
+    }
+
+    /// Looks for the first `count` keys in a region, and records a finding for each that it lacks.
+    ///
+    /// # Errors
+    /// Fails if the region does not respond.
+    pub async fn find_first(&self, count: usize, roster: &Roster, region: &str) -> anyhow::Result<()> {
+        let objects = Vec::from_iter(self.objects().iter().take(count).cloned());
+        until("every KMIP key", SETTLED, || async {
             let node = roster.nodes(region).pop().context("the region has no nodes")?;
             let client = &mut self.connect(&node).await?;
             for object in &objects {
                 self.find(client, &node, object).await?;
             }
             Ok(())
-        });
-        if let Err(error) = checked.await {
-            self.report(format!("{region}: {error:#}"));
-        }
-        (objects.len(), self.searches.load(Ordering::Relaxed))
+        })
+        .await
     }
 
     fn objects(&self) -> MutexGuard<'_, Vec<Object>> {

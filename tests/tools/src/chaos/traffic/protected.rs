@@ -137,10 +137,7 @@ impl ProtectedLoad {
                 if let Err(error) = checked.await {
                     return (
                         turn,
-                        Some(Finding::new(
-                            "both partners serve a protected key",
-                            format!("{error:#}"),
-                        )),
+                        Some(Finding::broken("both partners serve a protected key", &error)),
                     );
                 }
             }
