@@ -59,7 +59,7 @@ impl<'a> ArnPattern<'a> {
         // position of what follows them is unknown.
         let is_short = parts.len() < 5;
         let is_open = |part: &&str| part.contains("${") || (is_short && part.contains(['*', '?']));
-        if let Some(open) = parts.iter().position(is_open).filter(|open| *open < 4) {
+        if let Some(open) = parts.iter().position(is_open) {
             parts.truncate(open + 1);
         }
         let part = |index: usize| parts.get(index).copied().unwrap_or("*");
