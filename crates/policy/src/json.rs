@@ -238,6 +238,7 @@ mod tests {
         let many = |values: usize| format!("[{}0]", "0,".repeat(values - 2));
         assert!(Json::parse(&many(VALUES_MAX)).is_ok());
         assert!(parse_error(&many(VALUES_MAX + 1)).contains("values"));
+        assert!(Json::parse(&format!("{}0", " ".repeat(DOCUMENT_BYTES_MAX - 1))).is_ok());
         assert!(parse_error(&" ".repeat(DOCUMENT_BYTES_MAX + 1)).contains("bytes"));
     }
 
@@ -250,6 +251,13 @@ mod tests {
         assert_eq!(number("111122223333"), "111122223333");
         assert_eq!(number("-0.25"), "-0.25");
         assert_eq!(number("18446744073709551615"), "18446744073709551615");
+        assert!(parse_error("9007199254740992.0").contains("quotation marks"));
         assert!(parse_error("18446744073709551616").contains("quotation marks"));
+    }
+
+    #[test]
+    fn value_of_the_wrong_type_is_named_in_the_error() {
+        let error = Json::parse("[]").unwrap().text().unwrap_err();
+        assert_eq!(error.to_string(), "expected a string, found a list");
     }
 }

@@ -172,11 +172,15 @@ mod tests {
             r#"{"AWS":[],"Service":[]}"#,
             r#"{"AWS":111122223333}"#,
             r#"{"Service":"*"}"#,
+            r#"{"Service":"*.amazonaws.com"}"#,
+            r#"{"Service":"s3"}"#,
             r#"{"Federated":"*"}"#,
             r#"{"CanonicalUser":"79a59df900b949e55d96a1e698fbacedfd6e09d98eacf8f8d5218e7cd47ef2be"}"#,
         ] {
             assert!(names(principal).is_err(), "{principal}");
         }
+        let why = names("{}").unwrap_err();
+        assert!(why.ends_with("an object with AWS, Service or Federated"), "{why}");
         let why = names(r#"{"AWS":["*","alice"]}"#).unwrap_err();
         assert!(why.starts_with("AWS[1]: \"alice\""), "{why}");
     }

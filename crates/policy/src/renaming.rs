@@ -141,6 +141,12 @@ mod tests {
     }
 
     #[test]
+    fn escaped_quotation_mark_does_not_end_a_string() {
+        let text = r#"{"Statement":{"Sid":"\"\\","Principal":{"AWS":"a"}}}"#;
+        assert_eq!(renamed(text), text.replace(r#""a""#, r#""b\"""#));
+    }
+
+    #[test]
     fn invalid_documents_are_returned_unchanged() {
         for text in ["", "{", "}}}}", "\"", "\"\\", "[\"Principal\":", "ü{\"a"] {
             assert_eq!(renamed(text), text);

@@ -1,10 +1,12 @@
 //! Crate-level tests and shared test helpers.
 
 mod arns;
+mod check;
 mod cost;
 mod grammar;
 mod known_defects;
 mod order;
+mod principals;
 mod services;
 
 use std::borrow::Cow;

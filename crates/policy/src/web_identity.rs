@@ -253,4 +253,13 @@ mod tests {
             assert_eq!(is_open(&statements), stays_open, "{denied}");
         }
     }
+
+    #[test]
+    fn wildcard_principal_covers_a_stranger_only_in_a_deny() {
+        let for_anyone =
+            |effect| format!(r#"{{"Effect": "{effect}", "Principal": "*", "Action": "{ASSUME}"}}"#);
+        assert!(!is_open(&[statement("Allow", ASSUME, ""), for_anyone("Deny")]));
+        let only_job = statement("Allow", ASSUME, r#""StringEquals": {"P:sub": "job"}"#);
+        assert!(!is_open(&[only_job, for_anyone("Allow")]));
+    }
 }

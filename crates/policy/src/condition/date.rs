@@ -141,6 +141,30 @@ mod tests {
     }
 
     #[test]
+    fn each_month_ends_one_day_before_the_next_begins() {
+        let mut days = 0;
+        for year in 1970..=2100 {
+            let february = if year % 4 == 0 && year != 2100 { 29 } else { 28 };
+            for (month, length) in (1..).zip([31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]) {
+                let day = |day| Date::parse(&format!("{year}-{month:02}-{day}"));
+                days += length;
+                assert_eq!(
+                    day(length),
+                    Some(Date::at((days - 1) * 86_400, 0)),
+                    "{year}-{month}"
+                );
+                assert_eq!(day(length + 1), None, "{year}-{month}");
+            }
+        }
+    }
+
+    #[test]
+    fn fraction_of_a_second_lies_between_whole_seconds() {
+        let at = |second| Date::parse(&format!("2024-06-01T12:00:{second}Z")).unwrap();
+        assert!(at("00") < at("00.5") && at("00.5") < at("01"));
+    }
+
+    #[test]
     fn invalid_dates_are_rejected() {
         for text in [
             "",

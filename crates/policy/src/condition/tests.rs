@@ -9,6 +9,7 @@ fn holds(condition: &str) -> Truth {
         ("aws:username", "alice"),
         ("aws:principalarn", "arn:aws:iam::111122223333:user/alice"),
         ("aws:currenttime", "2026-12-24T18:00:00Z"),
+        ("aws:sourcearn", "arn:aws:logs:us-east-1:111122223333:log-group:a"),
         ("aws:sourceip", "203.0.113.77"),
         ("aws:securetransport", "true"),
         ("kms:encryptioncontext:level", "7"),
@@ -61,6 +62,12 @@ fn each_operator_applies_its_comparison() {
         r#"{"Bool":{"aws:SecureTransport":"false"}}"#,
         r#"{"ArnLike":{"aws:PrincipalArn":"arn:*:user/alice:::"}}"#,
     ]);
+}
+
+#[test]
+fn arn_wildcard_spans_colons_only_in_the_resource_part() {
+    hold(&[r#"{"ArnLike":{"aws:SourceArn":"arn:aws:logs:us-east-1:*:*"}}"#]);
+    fail(&[r#"{"ArnLike":{"aws:SourceArn":"arn:aws:logs:us-east-1:*:a"}}"#]);
 }
 
 #[test]
@@ -209,6 +216,12 @@ fn invalid_conditions_are_rejected_with_their_location() {
             "NumericEquals.aws:x: \"ten\" is not a number",
         ),
         (r#"{"DateEquals":{"aws:x":"tomorrow"}}"#, "DateEquals.aws:x"),
+        (r#"{"Bool":{":x":"true"}}"#, "Bool.:x"),
+        (r#"{"Bool":{"aws:":"true"}}"#, "Bool.aws:"),
+        (
+            r#"{"Bool":{"aws:PrincipalTag/":"true"}}"#,
+            "Bool.aws:PrincipalTag/",
+        ),
         (r#"{"Bool":{"aws:x":"yes"}}"#, "Bool.aws:x"),
         (r#"{"Null":{"aws:x":"maybe"}}"#, "Null.aws:x"),
         (r#"{"BinaryEquals":{"aws:x":"x"}}"#, "BinaryEquals.aws:x"),

@@ -12,6 +12,7 @@ fn malformed_arns_are_rejected_on_submission_only() {
     for (arn, cause) in [
         ("arn:asw:kms:us-east-1:111122223333:key/*", "unknown partition"),
         ("arn:AWS:kms:*:*:*", "unknown partition"),
+        ("arn:asw*", "unknown partition"),
         ("arn::kms:*:*:*", "unknown partition"),
         ("arn:kms:us-east-1:111122223333:key/*", "unknown partition"),
         ("arn:aws::us-east-1:111122223333:key/*", "no service"),
@@ -19,6 +20,7 @@ fn malformed_arns_are_rejected_on_submission_only() {
         ("arn:aws:iam:111122223333:role/a", "has a region"),
         ("arn:aws:iam::role/a", "lacks a part"),
         ("arn:aws:iam::111122223333:roles/a", "no IAM resource type"),
+        ("arn:aws:iam::*:roles/a", "no IAM resource type"),
         ("arn:aws:iam::111122223333:", "no IAM resource type"),
     ] {
         assert!(Document::parse(&deny_on(arn), Kind::Identity).is_ok(), "{arn}");
@@ -37,6 +39,7 @@ fn arns_that_aws_accepts_or_that_can_match_are_accepted() {
         "arn:*",
         "arn:aws:kms",
         "arn:*:kms:*:*:key/*",
+        "arn:*::111122223333:role/a",
         "arn:aws*:iam::*:role/a",
         "arn:aws-us-gov:kms:us-gov-west-1:111122223333:key/a",
         "arn:aws:s3:::bucket/*",

@@ -202,6 +202,8 @@ fn document_lists_its_principals_keys_and_sids() {
 #[test]
 fn white_space_counts_in_strings_only() {
     assert_eq!(counted_length("{ \"a b\" :\n\t[ 1 ] }"), "{\"a b\":[1]}".len());
+    assert_eq!(counted_length(r#""ab" "#), 4);
+    assert_eq!(counted_length(r#""\"  ""#), 6);
     assert_eq!(
         counted_length(r#" "\" \\" "ä ö" "#),
         r#""\" \\""ä ö""#.chars().count()

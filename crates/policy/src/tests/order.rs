@@ -88,6 +88,20 @@ fn role_principal_is_limited_by_boundary_and_session_policy() {
 }
 
 #[test]
+fn first_of_equally_strong_allows_is_cited() {
+    let allow = to("arn:aws:iam::111122223333:role/clerks", ALLOW);
+    let reason = Scenario::from(role_session())
+        .key(&allow)
+        .key(&allow)
+        .decide()
+        .reason;
+    assert!(
+        matches!(reason, Reason::Allowed(cited) if cited.statement == 0),
+        "{reason:?}"
+    );
+}
+
+#[test]
 fn account_principal_delegates_to_identity_policies() {
     let delegated = || Scenario::from(user()).key(&to(ACCOUNT, ALLOW));
     not_allowed(&delegated(), Layer::Identity);
