@@ -388,6 +388,7 @@ fn iso_8601(time: Timestamp) -> String {
 mod tests {
     use super::iso_8601;
     use kms_domain::vocabulary::Timestamp;
+    use kms_domain::vocabulary::time::DAY_MS;
 
     #[test]
     fn timestamps_are_formatted_as_iso_8601() {
@@ -398,6 +399,35 @@ mod tests {
             (4_107_542_399, "2100-02-28T23:59:59Z"),
         ] {
             assert_eq!(iso_8601(Timestamp(seconds * 1_000)), expected);
+        }
+    }
+
+    /// The calendar repeats every 400 years.
+    #[test]
+    fn first_and_last_day_of_every_month_are_formatted() {
+        let date = |days: u64| iso_8601(Timestamp(days * DAY_MS));
+        let mut days = 0;
+        for year in 1970..=2400 {
+            let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+            let lengths = [
+                31,
+                28 + u64::from(is_leap_year),
+                31,
+                30,
+                31,
+                30,
+                31,
+                31,
+                30,
+                31,
+                30,
+                31,
+            ];
+            for (month, length) in (1..).zip(lengths) {
+                assert_eq!(date(days), format!("{year}-{month:02}-01T00:00:00Z"));
+                days += length;
+                assert_eq!(date(days - 1), format!("{year}-{month:02}-{length}T00:00:00Z"));
+            }
         }
     }
 }

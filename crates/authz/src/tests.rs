@@ -1,6 +1,7 @@
 //! Tests of administrators, operators, caller validity and guards.
 
 mod policies;
+mod policy_check;
 mod web_identity;
 
 use crate::{

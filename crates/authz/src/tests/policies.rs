@@ -1,9 +1,16 @@
 //! Tests of policies and grants against a real state. `kms-policy` tests the parsing and matching of
 //! documents.
 
+mod callers;
+mod condition_values;
 mod cross_account;
+mod denials;
 mod every_operation;
+mod fixtures;
+mod grants;
+mod principals;
 mod protected_keys;
+mod simulation;
 mod stale_guards;
 
 use super::{Identities, access_key_id, account, request, signer};

@@ -1,16 +1,16 @@
 //! Tests that a web identity can assume the roles that trust it, and can do nothing else.
 
 use super::{account, context, request};
-use crate::{Action, Caller, Parameter, Resource, Verdict, WebIdentity, evaluate};
-use kms_domain::State;
+use crate::{Action, Caller, Parameter, Resource, Verdict, WebIdentity, authorize, evaluate};
 use kms_domain::model::iam::{IamResource, Provider};
 use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{IamId, IamKind, Timestamp};
+use kms_domain::{KmsError, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const OWNER: &str = "111122223333";
-const PROVIDER: &str = "arn:aws:iam::111122223333:oidc-provider/issuer.example/Id";
+pub(super) const PROVIDER: &str = "arn:aws:iam::111122223333:oidc-provider/issuer.example/Id";
 const ASSUME: Action = Action::Sts("AssumeRoleWithWebIdentity");
 
 fn row(kind: IamKind, name: &str) -> IamResource {
@@ -20,7 +20,7 @@ fn row(kind: IamKind, name: &str) -> IamResource {
 }
 
 /// A state with a provider, and a role whose trust policy requires `subject`.
-fn state(subject: &str) -> State {
+pub(super) fn state(subject: &str) -> State {
     let trust = format!(
         r#"{{"Version": "2012-10-17", "Statement": {{"Effect": "Allow", "Principal": {{"Federated": "{PROVIDER}"}},
             "Action": "sts:AssumeRoleWithWebIdentity",
@@ -37,7 +37,7 @@ fn state(subject: &str) -> State {
     State::from_rows([provider, role].map(|row| Row::IamResource(Arc::new(row))))
 }
 
-fn caller(subject: &str) -> Caller {
+pub(super) fn caller(subject: &str) -> Caller {
     let claim = Parameter::One(subject.to_owned().into());
     Caller::WebIdentity(Arc::new(WebIdentity {
         provider: PROVIDER.parse().expect("principal"),
@@ -104,4 +104,26 @@ fn web_identity_is_denied_after_provider_is_deleted() {
     });
     let state = State::from_rows(rows);
     assert_eq!(verdict(&state, &caller("x"), ASSUME, role()), Verdict::Deny);
+}
+
+#[test]
+fn session_keeps_the_authentication_methods_of_the_token() {
+    let Caller::WebIdentity(mut identity) = caller("x") else {
+        unreachable!();
+    };
+    let methods = Parameter::Many(vec!["pwd".into(), "hwk".into()]);
+    Arc::make_mut(&mut identity)
+        .claims
+        .insert("issuer.example/id:amr".into(), methods);
+    assert_eq!(identity.federated().methods, ["pwd", "hwk"]);
+}
+
+#[test]
+fn denied_web_identity_is_told_only_the_action() {
+    let (state, context) = (Arc::new(state("orders")), context(&caller("spies")));
+    let denied = authorize(&state, request(&context, ASSUME, vec![role()])).expect_err("denied");
+    assert_eq!(
+        KmsError::from(denied).to_string(),
+        "Not authorized to perform sts:AssumeRoleWithWebIdentity"
+    );
 }

@@ -95,6 +95,34 @@ fn conditional_public_key_policy_hides_key_from_caller_policies() {
 }
 
 #[test]
+fn deny_in_the_key_policy_ends_the_evaluation_of_the_key() {
+    let (account, missing) = (Account::new(), Resource::AbsentKey(key_of(OWNER)));
+    let key = foreign_key(
+        &account,
+        r#"{"Statement":[{"Effect":"Allow","Principal":"*","Action":"kms:*","Resource":"*"},
+            {"Effect":"Deny","Principal":"*","Action":"kms:*","Resource":"*",
+            "Condition":{"StringEquals":{"kms:CallerAccount":"111122223333"}}}]}"#,
+    );
+    let (message, _) = refused(&account, ENCRYPT, &missing);
+    assert_eq!(
+        refused(&account, ENCRYPT, &key),
+        (message, vec!["kms:calleraccount".to_owned()])
+    );
+}
+
+#[test]
+fn own_deny_on_a_tag_gives_the_same_error_as_a_missing_key() {
+    let (mut account, missing) = (Account::new(), Resource::AbsentKey(key_of(OWNER)));
+    let open = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"kms:*","Resource":"*"}}"#;
+    let key = foreign_key(&account, open);
+    account.restrict(&format!("{},{}", OWN_POLICIES[0], OWN_POLICIES[3]));
+    assert_eq!(
+        refused(&account, ENCRYPT, &key).0,
+        refused(&account, ENCRYPT, &missing).0
+    );
+}
+
+#[test]
 fn untrusting_role_is_indistinguishable_from_missing_role() {
     let (id, assume) = (key_of(OWNER).account, Action::Sts("AssumeRole"));
     let trust =

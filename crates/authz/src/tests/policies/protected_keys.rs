@@ -101,6 +101,14 @@ proptest! {
     }
 }
 
+/// The key was just used in its owner, but is old enough to look unused to its partner.
+#[test]
+fn partner_does_not_disable_a_key_that_only_looks_unused() {
+    let if_unused = r#"{"Effect":"Allow","Action":"kms:*","Resource":"*",
+        "Condition":{"NumericGreaterThanIfExists":{"kms:TrailingDaysWithoutKeyUsage":"5"}}}"#;
+    compare(if_unused, None);
+}
+
 fn compare(of_user: &str, of_key: Option<&str>) {
     let mut account = Account::new();
     let key = account.key;

@@ -65,7 +65,7 @@ impl Account {
         self.put(row);
     }
 
-    fn block(&mut self, of: IdentityId) {
+    pub(super) fn block(&mut self, of: IdentityId) {
         let (reason, operator, since) = (String::new(), String::new(), Timestamp(1));
         self.identities.run(Command::BlockIdentity(Box::new(Block {
             all_regions: false,
@@ -82,7 +82,7 @@ impl Account {
         ));
     }
 
-    fn open_key_to(&mut self, arn: &str) {
+    pub(super) fn open_key_to(&mut self, arn: &str) {
         self.put_key_policy(&format!(
             r#"{{"Effect":"Allow","Principal":{{"AWS":"{arn}"}},"Action":"kms:*","Resource":"*"}}"#
         ));
