@@ -7,7 +7,7 @@ use crate::files::private_folder;
 use crate::interop::python;
 use crate::programs;
 use crate::summary::skipped;
-use crate::test_cluster::TestCluster;
+use crate::test_cluster::{TestCluster, long};
 use anyhow::{Context, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -23,7 +23,10 @@ pub const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 /// The first section of every guide that creates an access key.
 pub const CREATE_USER: &str = "## 1. Create the key and the user";
 
-const DONE_WITHIN: Duration = Duration::from_secs(180);
+/// The time limit of a script. Those of the long tier handle thousands of keys.
+fn done_within() -> Duration {
+    Duration::from_secs(if long() { 1_800 } else { 180 })
+}
 
 /// Returns whether the AWS CLI and these programs of `CONCORD_PROGRAMS` are installed. If not, reports
 /// `topic` as skipped.
@@ -105,7 +108,9 @@ impl<'a> Guide<'a> {
             .env("AWS_PROFILE", format!("concord-{}", REGIONS[0]))
             .env("AWS_CA_BUNDLE", self.cluster.client_ca())
             .env("KMSCTL_CONFIG", self.cluster.kmsctl_config());
-        programs::run(heading, &mut command, DONE_WITHIN).await.map(drop)
+        programs::run(heading, &mut command, done_within())
+            .await
+            .map(drop)
     }
 
     /// Runs a section without the administrator's credentials. The output must have each line of the
@@ -126,7 +131,7 @@ impl<'a> Guide<'a> {
 
     /// Runs commands without the administrator's credentials, and returns their output and errors.
     pub async fn run_script(&self, script: &str) -> anyhow::Result<String> {
-        let done = programs::run(script, &mut self.shell(script)?, DONE_WITHIN).await?;
+        let done = programs::run(script, &mut self.shell(script)?, done_within()).await?;
         Ok(format!("{}\n{}", done.output, done.errors))
     }
 
