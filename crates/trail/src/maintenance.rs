@@ -8,6 +8,7 @@ use crate::store::{
 };
 use crate::trail::Shared;
 use crate::{Entry, Head, Note, Options, changes_of};
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -25,6 +26,9 @@ const UNCOMPRESSED_DURATION: Duration = Duration::from_secs(600);
 /// The most closed segments that stay uncompressed.
 const UNCOMPRESSED_SEGMENTS_MAX: usize = 4;
 
+/// How many compressed segments, and how many missing ones, are checked for damage in one round. They take turns.
+const CHECKED_SEGMENTS_MAX: usize = 256;
+
 pub(crate) struct SegmentMaintenance {
     shared: Arc<Shared>,
     options: Options,
@@ -38,14 +42,14 @@ impl SegmentMaintenance {
     /// Maintains segments until the writer stops.
     pub(crate) fn run(self, closed: &Receiver<Index>) {
         (self.options.lower_priority)();
-        let mut missing = Vec::new();
+        let mut checks = Checks::default();
         loop {
             match closed.recv_timeout(MAINTENANCE_INTERVAL) {
                 Ok(index) => save_index(&self.options.folder, &index),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            self.detect_damage(&mut missing);
+            self.detect_damage(&mut checks);
             if let Err(error) = self.maintain(closed) {
                 tracing::warn!(%error, "cannot compress or delete old audit trail files");
             }
@@ -54,13 +58,17 @@ impl SegmentMaintenance {
 
     /// Records files that another process has deleted, replaced or truncated. Deleted ones are unlisted until
     /// they come back, because they would hold up the removal of all later ones.
-    fn detect_damage(&self, missing: &mut Vec<ClosedSegment>) {
+    fn detect_damage(&self, checks: &mut Checks) {
         let (store, folder) = (&self.shared.store, &self.options.folder);
-        for back in missing.extract_if(.., |closed| closed.path(folder).exists()) {
-            store.change_closed().insert(back.first, back);
+        let count = checks.missing.len().min(CHECKED_SEGMENTS_MAX);
+        for closed in checks.missing.drain(..count).collect::<Vec<_>>() {
+            match closed.path(folder).exists() {
+                true => drop(store.change_closed().insert(closed.first, closed)),
+                false => checks.missing.push_back(closed),
+            }
         }
-        let all: Vec<ClosedSegment> = store.closed().values().cloned().collect();
-        for closed in all {
+        let due = checks.take_due(&store.closed());
+        for closed in due.into_values() {
             let path = closed.path(folder);
             let Ok(file) = FileId::at(&path) else { continue };
             if let Some(damage) = closed.file.and_then(|known| known.damage(file)) {
@@ -71,7 +79,7 @@ impl SegmentMaintenance {
                 Some(_) => drop(store.change_closed().insert(closed.first, closed)),
                 None => {
                     store.change_closed().remove(&closed.first);
-                    missing.push(closed);
+                    checks.missing.push_back(closed);
                 }
             }
         }
@@ -217,6 +225,30 @@ impl SegmentMaintenance {
     }
 }
 
+/// The progress of the checks for damaged files.
+#[derive(Default)]
+struct Checks {
+    /// The first line of the segment whose turn is next.
+    next: u64,
+    /// The deleted segments, in the order of their turns.
+    missing: VecDeque<ClosedSegment>,
+}
+
+impl Checks {
+    /// Returns the segments whose turn it is, and those that maintenance may be about to compress or delete. Damage to
+    /// those would otherwise go unreported.
+    fn take_due(&mut self, closed: &BTreeMap<u64, ClosedSegment>) -> BTreeMap<u64, ClosedSegment> {
+        let mut turns = closed.range(self.next..).map(|(_, segment)| segment);
+        let due = (turns.by_ref().take(CHECKED_SEGMENTS_MAX))
+            .chain(closed.values().next())
+            .chain(closed.values().filter(|segment| !segment.is_compressed))
+            .map(|segment| (segment.first, segment.clone()))
+            .collect();
+        self.next = turns.next().map_or(0, |segment| segment.first);
+        due
+    }
+}
+
 /// Writes the compressed form of a segment, and its index. The caller deletes the uncompressed file.
 pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
     let raw = File::open(raw_path(folder, first))?;
@@ -247,4 +279,34 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
         file: FileId::at(&path)?,
         ..ClosedSegment::of(&index, folder)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn rounds_are_bounded_and_reach_every_segment() {
+        let (rounds, template) = (3, ClosedSegment::of(&Index::new(1), Path::new("/nonexistent")));
+        let last = rounds * CHECKED_SEGMENTS_MAX as u64;
+        let segment = |first| ClosedSegment {
+            first,
+            is_compressed: first != last,
+            ..template.clone()
+        };
+        let closed: BTreeMap<_, _> = (1..=last).map(|first| (first, segment(first))).collect();
+        let mut checks = Checks::default();
+        for _ in 0..2 {
+            let mut checked = BTreeSet::new();
+            for _ in 0..rounds {
+                let due = checks.take_due(&closed);
+                assert!(
+                    due.len() <= CHECKED_SEGMENTS_MAX + 2 && due.contains_key(&1) && due.contains_key(&last)
+                );
+                checked.extend(due.into_keys());
+            }
+            assert!(checked.iter().eq(closed.keys()));
+        }
+    }
 }
