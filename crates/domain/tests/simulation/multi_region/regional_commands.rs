@@ -2,6 +2,7 @@
 //! policies, grants, deny lists, key stores, rotations of a region's own keys, and retried requests. They must
 //! not disturb replication, and the recorded logs need them.
 
+mod adoption;
 mod key_hierarchy;
 mod key_stores;
 mod peer_reports;
@@ -68,6 +69,11 @@ fn regions_converge_while_wrapping_and_root_keys_rotate() {
         },
         &["a wrapping key retired", "deleted material was destroyed"],
     );
+}
+
+#[test]
+fn regions_converge_while_keys_are_adopted() {
+    run(adoption::command, &["a replica awaited its adoption"]);
 }
 
 #[test]
