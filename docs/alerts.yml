@@ -326,6 +326,12 @@ groups:
         annotations:
           summary: "Callers in {{ $labels.region }} may be unable to decrypt data from the previous KMS."
           runbook: "`kmsctl status` gives the reason: docs/guides/migration.md."
+      - alert: KmsIdentityLimitNear
+        expr: max by (region, kind) (kms_identity_rows_used_ratio) >= 0.8
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.region }} has used 80 % of the {{ $labels.kind }} that it can ever have."
+          runbook: "Deleted ones count too. `kmsctl status` gives the numbers: docs/operations/monitoring.md."
       - alert: KmsStandingIn
         expr: max by (region) (kms_standing_in) > 0
         for: 1m

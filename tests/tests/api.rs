@@ -8,6 +8,7 @@ mod interoperability;
 mod key_types;
 mod limits;
 mod metrics;
+mod pages;
 mod quotas;
 
 use kms_harness::calls::{any_kms, log_lines};

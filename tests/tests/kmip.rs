@@ -1,6 +1,7 @@
 //! The KMIP listener.
 
 mod absence;
+mod attributes;
 mod clients;
 mod devices;
 mod import;

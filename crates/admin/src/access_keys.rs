@@ -2,6 +2,7 @@
 
 use crate::call::AdminCall;
 use crate::identities::{Page, access_key, describe_access_key, parse_field};
+use itertools::Either;
 use kms_authz::Authorized;
 use kms_domain::model::command::{CreateAccessKey, SetAccessKeyStatus};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal};
@@ -78,18 +79,19 @@ impl AdminCall {
     ) -> Result<v1::ListAccessKeysResponse, OperationError> {
         let account = request.account_id.as_deref();
         let account: Option<AccountId> = account.map(|text| parse_field("account_id", text)).transpose()?;
-        let view = self.view().await?;
-        let state = &view.state;
-        let rows = state
-            .access_keys()
-            .filter(|row| account.is_none_or(|account| row.principal.account() == account));
-        let page = Page::of(
-            rows,
-            |row| row.id,
-            |row| access_key(state, row),
-            request.limit,
-            request.marker.as_deref(),
-        )?;
+        let list = |state: &State| {
+            Page::of(
+                |after| match account {
+                    Some(account) => Either::Left(state.access_keys_of(account, after)),
+                    None => Either::Right(state.access_keys_after(after)),
+                },
+                |row| row.id,
+                |row| access_key(state, row),
+                request.limit,
+                request.marker.as_deref(),
+            )
+        };
+        let page = self.scan(list).await?;
         Ok(v1::ListAccessKeysResponse {
             access_keys: page.entries,
             truncated: page.next_marker.is_some(),

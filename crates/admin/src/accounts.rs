@@ -2,9 +2,9 @@
 
 use crate::call::AdminCall;
 use crate::identities::{Page, account, describe_account, parse_field};
-use kms_domain::Command;
 use kms_domain::model::command::{CreateAccount, SetAccountStatus};
 use kms_domain::vocabulary::AccountId;
+use kms_domain::{Command, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use prost::Message;
@@ -29,15 +29,16 @@ impl AdminCall {
         &self,
         request: v1::ListAccountsRequest,
     ) -> Result<v1::ListAccountsResponse, OperationError> {
-        let view = self.view().await?;
-        let state = &view.state;
-        let page = Page::of(
-            state.accounts(),
-            |row| row.id,
-            |row| account(state, row),
-            request.limit,
-            request.marker.as_deref(),
-        )?;
+        let list = |state: &State| {
+            Page::of(
+                |after| state.accounts_after(after),
+                |row| row.id,
+                |row| account(state, row),
+                request.limit,
+                request.marker.as_deref(),
+            )
+        };
+        let page = self.scan(list).await?;
         Ok(v1::ListAccountsResponse {
             accounts: page.entries,
             truncated: page.next_marker.is_some(),

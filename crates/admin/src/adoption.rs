@@ -4,7 +4,7 @@ mod candidate;
 
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::convert::time;
-use crate::identities::{Page, parse_field};
+use crate::identities::Page;
 use candidate::{Candidate, Verdict};
 use kms_authz::{Context, PolicyChecker};
 use kms_domain::feature_level::ADOPTION_LEVEL;
@@ -160,18 +160,16 @@ impl AdminCall {
         &self,
         request: v1::ListAdoptedKeysRequest,
     ) -> Result<v1::ListAdoptedKeysResponse, OperationError> {
-        let state = &self.view().await?.state;
-        let after = request
-            .marker
-            .map(|marker| parse_field("marker", &marker))
-            .transpose()?;
-        let page = Page::of(
-            state.adoptions(after),
-            |row| row.key,
-            |row| self.adopted_key(state, row),
-            request.limit,
-            None,
-        )?;
+        let list = |state: &State| {
+            Page::of(
+                |after| state.adoptions(after),
+                |row| row.key,
+                |row| self.adopted_key(state, row),
+                request.limit,
+                request.marker.as_deref(),
+            )
+        };
+        let page = self.scan(list).await?;
         Ok(v1::ListAdoptedKeysResponse {
             keys: page.entries,
             truncated: page.next_marker.is_some(),

@@ -1,6 +1,7 @@
 //! Admin calls that search, read and copy the audit trails of the region's nodes.
 
 use crate::call::AdminCall;
+use kms_domain::vocabulary::AliasName;
 use kms_domain::vocabulary::{AccountId, KeyReference};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
@@ -119,9 +120,10 @@ fn alias_target(state: &State, filter: &v1::AuditFilter) -> Result<Option<String
         return Ok(None);
     };
     let account = filter.account_id.as_deref();
-    let mut found = state.aliases().filter(|row| {
-        row.alias.as_str() == name && account.is_none_or(|account| account == row.account.as_str())
-    });
+    let alias: Option<AliasName> = name.parse().ok();
+    let mut found = (state.accounts_with_keys(AccountId::FIRST))
+        .filter(|owner| account.is_none_or(|account| account == owner.as_str()))
+        .filter_map(|owner| state.alias(owner, alias.as_ref()?));
     match (found.next(), found.next()) {
         (Some(row), None) => {
             let key = state.resolve(row.account, &KeyReference::KeyId(row.key_id))?;

@@ -99,25 +99,27 @@ impl AdminCall {
         &self,
         _: v1::ListBlocksRequest,
     ) -> Result<v1::ListBlocksResponse, OperationError> {
-        let view = self.view().await?;
-        let describe = |block: &Block, partner| v1::Block {
-            who: display_name(&view.state, block.of),
-            reason: block.reason.clone(),
-            operator: block.operator.clone(),
-            since: Some(time(block.since)),
-            partner,
-        };
-        let copies = self
-            .config
-            .stand_in_partners()
-            .flat_map(|partner| view.state.peer_blocks(partner));
-        Ok(v1::ListBlocksResponse {
-            blocks: view.state.blocks().map(|block| describe(block, None)).collect(),
-            partner_blocks: copies
-                .filter(|copy| !copy.is_lifted && view.state.block(&copy.block.of).is_none())
-                .map(|copy| describe(&copy.block, Some(copy.region.to_string())))
-                .collect(),
+        self.scan(|state| {
+            let describe = |block: &Block, partner| v1::Block {
+                who: display_name(state, block.of),
+                reason: block.reason.clone(),
+                operator: block.operator.clone(),
+                since: Some(time(block.since)),
+                partner,
+            };
+            let copies = self
+                .config
+                .stand_in_partners()
+                .flat_map(|partner| state.peer_blocks(partner));
+            Ok(v1::ListBlocksResponse {
+                blocks: state.blocks().map(|block| describe(block, None)).collect(),
+                partner_blocks: copies
+                    .filter(|copy| !copy.is_lifted && state.block(&copy.block.of).is_none())
+                    .map(|copy| describe(&copy.block, Some(copy.region.to_string())))
+                    .collect(),
+            })
         })
+        .await
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::AdminParts;
 use kms_authz::{Action, Authorized};
-use kms_domain::Command;
+use kms_domain::{Command, State};
 use kms_platform::errors::OperationError;
 use kms_raft::View;
 use kms_service::authorization::Authorizer;
@@ -58,6 +58,15 @@ impl AdminCall {
     /// Returns a linearizable view of the region's state.
     pub(crate) async fn view(&self) -> Result<Arc<View>, OperationError> {
         Ok(self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?)
+    }
+
+    /// Runs `work`, which examines many rows, as a [scan](Service::scan) of a linearizable view.
+    pub(crate) async fn scan<T>(
+        &self,
+        work: impl FnOnce(&State) -> Result<T, OperationError>,
+    ) -> Result<T, OperationError> {
+        let view = self.view().await?;
+        self.service.scan(&self.call, || work(&view.state)).await?
     }
 
     /// Proposes the command that `decide` builds from the current state, and decides again if its guard is

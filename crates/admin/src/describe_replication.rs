@@ -2,20 +2,18 @@
 
 use crate::call::AdminCall;
 use crate::convert::{epoch, time};
+use crate::identities::Page;
 use crate::recovery::failback::came_from;
+use itertools::Either;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{ReplicaPhase, Role};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::multi_region::{KeyReplication, PeerReplication};
-use kms_domain::vocabulary::{KeyArn, KeyId, Timestamp};
+use kms_domain::vocabulary::{AccountId, KeyArn, KeyId, Timestamp};
 use kms_domain::{KmsError, State, multi_region};
 use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
 use kms_replication::Handle;
-use std::str::FromStr;
-
-const PAGE_DEFAULT: i32 = 100;
-const PAGE_MAX: i32 = 1_000;
 
 impl AdminCall {
     /// Describes one key, or a page of all multi-Region keys in order of account and key id.
@@ -23,53 +21,52 @@ impl AdminCall {
         &self,
         request: v1::DescribeReplicationRequest,
     ) -> Result<v1::DescribeReplicationResponse, OperationError> {
-        let limit = request.limit.unwrap_or(PAGE_DEFAULT);
-        if !(1..=PAGE_MAX).contains(&limit) {
-            return Err(invalid(format!("limit must be between 1 and {PAGE_MAX}")));
-        }
+        self.scan(|state| self.replication_of(state, &request)).await
+    }
+
+    fn replication_of(
+        &self,
+        state: &State,
+        request: &v1::DescribeReplicationRequest,
+    ) -> Result<v1::DescribeReplicationResponse, OperationError> {
         let wanted = request.key_id.as_deref().map(parse_key_id).transpose()?;
-        let after = request.marker.as_deref().map(KeyName::from_str).transpose();
-        // The marker is the plain name of the last key. It needs no protection, because operators may see
-        // every account.
-        let after = after.map_err(|_| KmsError::InvalidMarker)?;
-        let view = self.view().await?;
-        let state = &view.state;
         let region = state
             .region()
             .ok_or_else(|| KmsError::Bootstrap("the region has not been bootstrapped".to_owned()))?;
-        let mut found: Vec<KeyName> = state
-            .keys()
-            .filter(|key| key.multi_region.is_some())
-            .map(|key| key.name)
-            .filter(|name| wanted.is_none_or(|id| name.key_id == id))
-            .filter(|name| after.is_none_or(|marker| *name > marker))
-            .take(usize::try_from(limit).unwrap_or_default() + 1)
-            .collect();
+        let names_after = |after: Option<KeyName>| {
+            let keys = match wanted {
+                Some(key_id) => Either::Left(
+                    (state.accounts_with_keys(AccountId::FIRST))
+                        .filter_map(move |account| state.key(&KeyName { account, key_id })),
+                ),
+                None => Either::Right(state.replicable_keys(after)),
+            };
+            keys.filter(move |key| key.multi_region.is_some() && Some(key.name) > after)
+                .map(|key| key.name)
+        };
+        let page = Page::of(
+            names_after,
+            |name| *name,
+            |name| describe(&self.replication, state, &name, region.log_time),
+            request.limit,
+            request.marker.as_deref(),
+        )?;
         if let Some(id) = wanted
-            && found.is_empty()
-            && after.is_none()
+            && page.entries.is_empty()
+            && request.marker.is_none()
         {
             return Err(invalid(format!("{id} is not a multi-Region key of this region")));
         }
-        let truncated = found.len() > usize::try_from(limit).unwrap_or_default();
-        if truncated {
-            found.pop();
-        }
-        let next_marker = found.last().filter(|_| truncated).map(ToString::to_string);
-        let now = region.log_time;
         let status = self.raft.status();
         Ok(v1::DescribeReplicationResponse {
             region: region.name.to_string(),
-            keys: found
-                .iter()
-                .filter_map(|name| describe(&self.replication, state, name, now))
-                .collect(),
+            keys: page.entries.into_iter().flatten().collect(),
             peers: state
                 .peers()
                 .map(|peer| describe_peer(&self.replication, state, peer))
                 .collect(),
-            next_marker,
-            truncated,
+            truncated: page.next_marker.is_some(),
+            next_marker: page.next_marker,
             from_leader: status.leader == Some(status.node_id),
             newest_resolution: state.newest_resolution().map_or(0, |newest| newest.number),
             keys_with_undone_changes: state.rolled_back_changes().count() as u64,

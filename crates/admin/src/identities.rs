@@ -91,17 +91,19 @@ pub(crate) struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// Returns at most `limit` rows after `marker`. The marker is the plain id of the last entry. It needs no
-    /// protection, because operators may see every row.
-    pub(crate) fn of<R, I>(
-        rows: impl Iterator<Item = R>,
+    /// Returns at most `limit` rows after `marker`. `rows_after` lists the rows that follow an id.
+    ///
+    /// The marker is the plain id of the last entry. It needs no protection, because operators may see every row.
+    pub(crate) fn of<R, I, Rows>(
+        rows_after: impl FnOnce(Option<I>) -> Rows,
         id_of: impl Fn(&R) -> I,
         entry: impl Fn(R) -> T,
         limit: Option<i32>,
         marker: Option<&str>,
     ) -> Result<Self, OperationError>
     where
-        I: Ord + FromStr + ToString,
+        I: FromStr + ToString,
+        Rows: Iterator<Item = R>,
     {
         let limit = limit.unwrap_or(PAGE_DEFAULT);
         if !(1..=PAGE_MAX).contains(&limit) {
@@ -110,9 +112,7 @@ impl<T> Page<T> {
         let after: Option<I> = marker
             .map(|marker| marker.parse().map_err(|_| KmsError::InvalidMarker))
             .transpose()?;
-        let mut rows = rows
-            .filter(|row| after.as_ref().is_none_or(|after| id_of(row) > *after))
-            .peekable();
+        let mut rows = rows_after(after).peekable();
         let limit = usize::try_from(limit).unwrap_or_default();
         let mut entries = Vec::new();
         let mut last = None;
@@ -136,8 +136,8 @@ mod tests {
     }
 
     fn page(limit: Option<i32>, marker: Option<&str>) -> Result<Page<AccountId>, OperationError> {
-        let rows = (1..=5).map(account_id);
-        Page::of(rows, |id| *id, |id| id, limit, marker)
+        let rows_after = |after| (1..=5).map(account_id).filter(move |id| Some(*id) > after);
+        Page::of(rows_after, |id| *id, |id| id, limit, marker)
     }
 
     #[test]

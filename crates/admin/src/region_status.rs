@@ -11,10 +11,9 @@ use kms_platform::errors::OperationError;
 use kms_platform::readiness::ReadinessStatus;
 use kms_proto::admin::v1;
 use kms_storage::{DATA_FORMAT_VERSION, DataFolder};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The longest wait for the sizes of files, after which they are reported as zero.
+/// The longest wait for the size of the log, after which it is reported as zero.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl AdminCall {
@@ -89,34 +88,12 @@ impl AdminCall {
 
 async fn sizes(disk: &DataFolder, snapshot_bytes: u64) -> v1::StorageSizes {
     let log = disk.path().join("log.redb");
-    let image = disk.image_folder();
-    let measured = tokio::task::spawn_blocking(move || (file_bytes(&log), folder_bytes(image)));
+    let measured = tokio::task::spawn_blocking(move || std::fs::metadata(log).map_or(0, |file| file.len()));
     // The status is needed most when the disk hangs.
     let measured = tokio::time::timeout(SIZES_TIMEOUT, measured).await;
-    let (log_bytes, image_bytes) = measured.ok().and_then(Result::ok).unwrap_or_default();
     v1::StorageSizes {
-        log_bytes,
-        image_bytes,
+        log_bytes: measured.ok().and_then(Result::ok).unwrap_or_default(),
+        image_bytes: disk.image_bytes(),
         snapshot_bytes,
     }
-}
-
-fn file_bytes(path: &Path) -> u64 {
-    std::fs::metadata(path).map_or(0, |metadata| metadata.len())
-}
-
-/// Returns the total size of the files below `folder`. Files that are deleted during the scan count as empty.
-fn folder_bytes(folder: PathBuf) -> u64 {
-    let mut total = 0;
-    let mut folders = vec![folder];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-            match entry.file_type() {
-                Ok(kind) if kind.is_dir() => folders.push(entry.path()),
-                Ok(kind) if kind.is_file() => total += file_bytes(&entry.path()),
-                _ => {}
-            }
-        }
-    }
-    total
 }

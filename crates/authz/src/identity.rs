@@ -149,6 +149,21 @@ impl<'s> Identity<'s> {
     }
 }
 
+/// Returns the ids of the keys on which the policies of a user or role could allow one of `actions`, or `None` if they
+/// could do so on any key. See [`Document::allowed_resource_names`].
+pub fn key_names_in_policies<'s>(
+    state: &'s State,
+    user: &'s IamResource,
+    actions: &[String],
+) -> Option<Vec<&'s str>> {
+    let identity = Identity::of_user(state, user, &mut Guard::default()).with_administrator_policy();
+    let mut names = Vec::new();
+    for document in identity.documents {
+        names.extend(document.allowed_resource_names(actions)?);
+    }
+    Some(names)
+}
+
 /// The id of the user, role or identity provider that the caller authenticated as.
 fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
     match caller {

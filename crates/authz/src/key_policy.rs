@@ -50,6 +50,11 @@ fn principal_with_id<'s>(state: &'s State, id: &str) -> Option<&'s Arc<IamResour
     state.iam_resource(&id.parse().ok()?).filter(|row| !row.deleted)
 }
 
+/// Finds the role of a session ARN in its stored or displayed form.
+pub fn role_of_session<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamResource>> {
+    role_of(state, SessionArn::of(arn)?)
+}
+
 /// Finds the role of a session ARN by name or unique id.
 fn role_of<'s>(state: &'s State, session: SessionArn<'_>) -> Option<&'s Arc<IamResource>> {
     let account = session.account.parse().ok()?;

@@ -45,6 +45,7 @@ pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};
 pub use evaluator::{evaluate, is_blocked, reads_condition_key, would_allow};
 pub use guests::{has_copy_in, stand_in_serves};
+pub use identity::key_names_in_policies;
 pub use parameters::{
     ConditionParameter, Parameter, Parameters, condition_parameters, iam_condition_parameter,
 };

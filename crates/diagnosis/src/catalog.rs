@@ -121,6 +121,9 @@ catalog! {
         "kms_kmip_objects_with_problems", "KmsKmipObjectProblems", "operations/kmip";
     /// Regions are paired, but have no council.
     NoCouncil = "no_council", "kms_council_resolution", "KmsCouncilMissing", "concepts/failover";
+    /// The region has used 80 % of the accounts, access keys or IAM resources that it can ever have.
+    IdentityLimitNear = "identity_limit_near",
+        "kms_identity_rows_used_ratio", "KmsIdentityLimitNear", "operations/monitoring";
     /// A node's data disk is nearly full.
     DiskLow = "disk_low", "kms_disk_free_bytes", "KmsDiskFills", "operations/monitoring";
     /// The disk of a node's audit trail is nearly full.

@@ -6,6 +6,7 @@ mod availability;
 mod backup_checks;
 mod backups;
 mod certificates;
+mod identities;
 mod key_stores;
 mod kmip;
 mod migration;
@@ -43,6 +44,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(key_stores::check(topology, region));
         problems.extend(kmip::check(topology, region));
         problems.extend(migration::check(topology, region));
+        problems.extend(identities::check(region));
         problems.extend(recovery::check(topology, region));
         problems.extend(stand_in::check(topology, region));
         problems.extend(replication::check(topology, region));

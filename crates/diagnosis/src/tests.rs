@@ -3,6 +3,7 @@
 mod availability;
 mod backups;
 mod failover;
+mod identities;
 mod kmip;
 mod seals;
 mod versions;

@@ -12,8 +12,10 @@ mod homes;
 mod iam;
 mod indexes;
 mod key_hierarchy;
+mod key_lists;
 mod key_stores;
 mod kmip;
+mod kmip_attributes;
 mod lookup;
 mod losses;
 mod peer_aliases;
@@ -26,6 +28,7 @@ mod witnesses;
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use key_hierarchy::hierarchy_events;
+pub use key_lists::Direction;
 pub use protection::Gap;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
@@ -45,6 +48,7 @@ use crate::vocabulary::{
 };
 use imbl::OrdMap;
 use indexes::Indexes;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// The key type of a row map: the single key field's type, or a tuple if there are several.
@@ -131,6 +135,15 @@ macro_rules! state {
 }
 
 crate::every_row_kind!(state);
+
+/// The rows of a map whose keys follow `after`.
+pub(crate) fn rows_after<K: Ord + Clone, V>(
+    rows: &OrdMap<K, V>,
+    after: Option<K>,
+) -> impl Iterator<Item = &V> {
+    let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+    rows.range((start, Bound::Unbounded)).map(|(_, row)| row)
+}
 
 /// Builds the map of `rows`. Returns `None` if two of them have the same key.
 fn build_map<K: Ord + Clone, V>(rows: Vec<Arc<V>>, key_of: fn(&V) -> K) -> Option<OrdMap<K, Arc<V>>> {

@@ -4,9 +4,9 @@ use crate::attached_policies::name_and_arn;
 use crate::documents::render_document;
 use crate::form::violation;
 use crate::managed_policies::{render as render_policy, render_built_in, render_version};
-use crate::pages::sort_key;
 use crate::tags::render_tags;
 use crate::{Iam, IamOperation, ResponseValue, groups, roles, users};
+use itertools::Itertools;
 use kms_domain::State;
 use kms_domain::model::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource};
 use kms_domain::vocabulary::IamKind;
@@ -22,6 +22,9 @@ const KINDS: [(&str, &str); 5] = [
     ("LocalManagedPolicy", "Policies"),
     ("AWSManagedPolicy", "Policies"),
 ];
+
+/// The kinds of resource that the first of [`KINDS`] select.
+const OWN_KINDS: [IamKind; 4] = [IamKind::User, IamKind::Group, IamKind::Role, IamKind::Policy];
 
 /// A resource to be listed.
 enum Row<'s> {
@@ -39,31 +42,24 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let details = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
-        let of = |number: usize, kind: IamKind| {
-            state
-                .iam_of(account, kind)
-                .map(move |row| (number, sort_key(&row), Row::Own(row)))
-        };
-        let own = of(0, IamKind::User)
-            .chain(of(1, IamKind::Group))
-            .chain(of(2, IamKind::Role))
-            .chain(of(3, IamKind::Policy));
-        let is_used = |policy: &&BuiltInPolicy| {
-            let mut referring = policy.id().into_iter().flat_map(|id| state.iam_referring_to(id));
-            referring.any(|row| row.account == account)
-        };
-        let built_in = BUILT_IN_POLICIES.iter().filter(is_used);
-        let built_in = built_in.map(|policy| (4, policy.name.to_owned(), Row::BuiltIn(policy)));
+        let position = iam.position()?;
         let is_requested = |number: usize| requested.is_empty() || requested.contains(&KINDS[number].0);
-        let mut rows: Vec<_> = own
-            .chain(built_in)
-            .filter(|(number, ..)| is_requested(*number))
-            .collect();
-        rows.sort_by(|(one, one_key, _), (other, other_key, _)| (one, one_key).cmp(&(other, other_key)));
+        let own = (OWN_KINDS.into_iter().enumerate())
+            .filter(|(number, _)| is_requested(*number))
+            .flat_map(|(number, kind)| {
+                let rows = position.resources_in(number, state, (account, kind));
+                rows.map(move |(sort_key, row)| (sort_key, number, Row::Own(row)))
+            });
+        let is_used = |id| state.iam_referring_to(id, account, None).next().is_some();
+        let number = OWN_KINDS.len();
+        let built_in = (BUILT_IN_POLICIES.iter())
+            .filter(|policy| is_requested(number) && policy.id().is_some_and(is_used))
+            .sorted_by_key(|policy| policy.name)
+            .map(|policy| (format!("{number} {}", policy.name), number, Row::BuiltIn(policy)));
         let (entries, marker) = iam.paginate(
-            rows.into_iter(),
-            |(number, sort_key, _)| format!("{number} {sort_key}"),
-            |(number, _, row)| (KINDS[number].1, render(iam, state, &row)),
+            own.chain(built_in),
+            |(sort_key, ..)| sort_key.clone(),
+            |(_, number, row)| (KINDS[number].1, render(iam, state, &row)),
         )?;
         let mut lists = [
             ("UserDetailList", vec![]),

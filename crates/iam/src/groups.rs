@@ -25,12 +25,8 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
 
 pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.read_resource(iam.target(IamKind::Group)?, |state, group| {
-        // Every row that refers to a group is a member. The index is ordered by id, so sort by name.
-        let mut members: Vec<_> = state.iam_referring_to(group.id).collect();
-        members.sort_by_key(sort_key);
-        let page = iam.page("Users", members.into_iter(), sort_key, |row| {
-            render_member(state, row)
-        })?;
+        let members = state.group_members(group.id, iam.position()?.head());
+        let page = iam.page("Users", members, sort_key, |row| render_member(state, row))?;
         Ok(page.with("Group", render(group)))
     })
     .await

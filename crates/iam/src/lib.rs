@@ -68,6 +68,18 @@ impl CallAction for IamOperation {
     fn is_change(self) -> bool {
         self.is_change
     }
+
+    fn is_listing(self) -> bool {
+        const PREFIXES: [&str; 6] = [
+            "List",
+            "Check",
+            "Simulate",
+            "GetAccount",
+            "GetCredentialReport",
+            "GetGroup",
+        ];
+        PREFIXES.iter().any(|prefix| self.name.starts_with(prefix))
+    }
 }
 
 /// One IAM request that is being handled.

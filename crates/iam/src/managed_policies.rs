@@ -7,6 +7,7 @@ use crate::form::violation;
 use crate::pages::{ALL_ITEMS, sort_key};
 use crate::tags::render_tags;
 use crate::{Form, Iam, IamOperation, ResponseValue};
+use itertools::{Either, Itertools};
 use kms_domain::limits::POLICY_VERSIONS_MAX;
 use kms_domain::model::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
@@ -63,9 +64,9 @@ fn with_usage_counts(
     (account, id): (AccountId, IamId),
 ) -> ResponseValue {
     let count = |usage: Usage| {
-        let referring = state.iam_referring_to(id);
-        referring
-            .filter(|row| row.account == account && usage.is_of(row, id))
+        state
+            .iam_referring_to(id, account, None)
+            .filter(|row| usage.is_of(row, id))
             .count()
     };
     let (attached, bounding) = (count(Usage::Attached), count(Usage::Boundary));
@@ -199,36 +200,35 @@ pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let list = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
         let state = allowed.state();
-        let own = state
-            .iam_of(account, IamKind::Policy)
-            .filter(|row| row.path.starts_with(prefix));
-        let own = own.map(|row| (sort_key(&row), row.id, render(state, row)));
-        let built_in = BUILT_IN_POLICIES
-            .iter()
-            .filter(|policy| policy.path.starts_with(prefix) && state.has_level(policy.level))
-            .filter_map(|policy| {
-                let name = policy.name.to_ascii_lowercase();
-                Some((
-                    format!("{name} "),
-                    policy.id()?,
-                    render_built_in(state, account, policy),
-                ))
-            });
-        let own = own.filter(|_| scope != Some("AWS"));
-        let built_in = built_in.filter(|_| scope != Some("Local"));
-        let mut all: Vec<_> = own.chain(built_in).collect();
-        if only_attached || !matches!(usage, Usage::Either) {
-            all.retain(|(_, id, _)| {
-                let mut referring = state.iam_referring_to(*id);
-                referring.any(|row| row.account == account && usage.is_of(row, *id))
-            });
-        }
-        all.sort_by(|(one, ..), (other, ..)| one.cmp(other));
+        let is_wanted = |id: IamId| {
+            let is_filtered = only_attached || !matches!(usage, Usage::Either);
+            !is_filtered
+                || state
+                    .iam_referring_to(id, account, None)
+                    .any(|row| usage.is_of(row, id))
+        };
+        let own = (state.iam_from(account, IamKind::Policy, iam.position()?.head()))
+            .take_while(|_| scope != Some("AWS"))
+            .filter(|row| row.path.starts_with(prefix) && is_wanted(row.id))
+            .map(|row| (sort_key(&row), Either::Left(row)));
+        let built_in = (BUILT_IN_POLICIES.iter())
+            .filter(|policy| scope != Some("Local") && state.has_level(policy.level))
+            .filter(|policy| policy.path.starts_with(prefix) && policy.id().is_some_and(is_wanted))
+            .map(|policy| {
+                (
+                    format!("{} ", policy.name.to_ascii_lowercase()),
+                    Either::Right(policy),
+                )
+            })
+            .sorted_by(|(one, _), (other, _)| one.cmp(other));
         iam.page(
             "Policies",
-            all.into_iter(),
-            |(sort_key, ..)| sort_key.clone(),
-            |(.., answer)| answer,
+            own.merge_by(built_in, |(one, _), (other, _)| one <= other),
+            |(sort_key, _)| sort_key.clone(),
+            |(_, policy)| match policy {
+                Either::Left(row) => render(state, row),
+                Either::Right(built_in) => render_built_in(state, account, built_in),
+            },
         )
     };
     iam.service.read(&iam.call, list).await
@@ -359,8 +359,8 @@ pub(crate) async fn list_entities(iam: &Iam) -> Result<ResponseValue, OperationE
             super::attached_policies::policy_with_arn(state, account, arn).ok_or_else(|| no_policy(arn))?;
         name_and_arn(state, &policy).ok_or_else(|| no_policy(arn))?;
         let entities = state
-            .iam_referring_to(policy)
-            .filter(|row| row.account == account && usage.is_of(row, policy) && row.path.starts_with(prefix))
+            .iam_referring_to(policy, account, iam.position()?.head().parse().ok())
+            .filter(|row| usage.is_of(row, policy) && row.path.starts_with(prefix))
             .filter(|row| {
                 requested.is_none_or(|requested| requested.eq_ignore_ascii_case(row.kind().as_str()))
             });

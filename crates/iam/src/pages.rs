@@ -3,7 +3,7 @@
 use crate::{Iam, IamOperation, ResponseValue};
 use kms_domain::State;
 use kms_domain::model::iam::IamResource;
-use kms_domain::vocabulary::IamKind;
+use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_platform::errors::OperationError;
 use kms_service::authorization::Authorizer;
 use std::sync::Arc;
@@ -22,9 +22,56 @@ impl ResponseValue {
     }
 }
 
+/// The sort key of the previous page's last row. It is empty on the first page.
+pub(crate) struct Position(String);
+
+impl Position {
+    /// The part that precedes the first space: a name in lower case, an id, or the number of a section.
+    pub(crate) fn head(&self) -> &str {
+        self.0.split(' ').next().unwrap_or_default()
+    }
+
+    /// The position within one section of a listing whose sort keys begin with the sections' names. Returns `None` if
+    /// the earlier pages have passed that section.
+    pub(crate) fn within(&self, section: &str) -> Option<Self> {
+        match self.0.split_once(' ') {
+            Some((current, rest)) if current == section => Some(Self(rest.to_owned())),
+            _ => (self.head() < section).then(|| Self(String::new())),
+        }
+    }
+
+    /// The resources of one kind with their sort keys, if they form this section. They start at the position.
+    pub(crate) fn resources_in<'s>(
+        &self,
+        section: usize,
+        state: &'s State,
+        (account, kind): (AccountId, IamKind),
+    ) -> impl Iterator<Item = (String, &'s Arc<IamResource>)> + use<'s> {
+        let start = self.within(&section.to_string());
+        (start
+            .map(|start| state.iam_from(account, kind, start.head()))
+            .into_iter()
+            .flatten())
+        .map(move |row| (format!("{section} {}", sort_key(&row)), row))
+    }
+}
+
 impl Iam {
-    /// Returns one page of `rows`, which must be ordered by their sort keys. The marker is bound to the
-    /// operation and the account, so it is invalid elsewhere.
+    /// Verifies `Marker`, which is bound to the operation and the account.
+    pub(crate) fn position(&self) -> Result<Position, OperationError> {
+        let Some(marker) = self.form.get("Marker") else {
+            return Ok(Position(String::new()));
+        };
+        let markers = self.service.markers()?;
+        Ok(Position(markers.verify(
+            self.call.action.name,
+            self.account(),
+            marker,
+        )?))
+    }
+
+    /// Returns one page of `rows`, which must be ordered by their sort keys. Rows up to the [position](Self::position)
+    /// are skipped, so a long listing should start near it.
     pub fn page<R>(
         &self,
         member: &'static str,
@@ -73,13 +120,8 @@ impl Iam {
     ) -> Result<(Vec<E>, Option<String>), OperationError> {
         let (name, account) = (self.call.action.name, self.account());
         let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
-        let (after, markers) = (self.form.get("Marker"), self.service.markers()?);
-        let after = after
-            .map(|marker| markers.verify(name, account, marker))
-            .transpose()?;
-        let mut rows = rows
-            .filter(|row| after.as_ref().is_none_or(|after| sort_key_of(row) > *after))
-            .peekable();
+        let (Position(after), markers) = (self.position()?, self.service.markers()?);
+        let mut rows = rows.filter(|row| sort_key_of(row) > after).peekable();
         let mut last = None;
         let mut entries = Vec::new();
         while entries.len() < items as usize
@@ -107,7 +149,7 @@ impl Iam {
             let allowed = authorizer.iam(account, |_| all)?;
             let state = allowed.state();
             let rows = state
-                .iam_of(account, kind)
+                .iam_from(account, kind, self.position()?.head())
                 .filter(|row| row.path.starts_with(prefix));
             self.page(member, rows, sort_key, |row| entry(state, row))
         };

@@ -2,11 +2,11 @@
 //! have their intended effect here, for `kmsctl policy check`.
 
 use crate::documents::check_length;
-use crate::pages::sort_key;
 use crate::{Iam, IamOperation, ResponseValue};
 use kms_authz::{PolicyChecker, Resource};
 use kms_domain::limits::POLICY_BYTES_MAX;
 use kms_domain::model::iam::IamResource;
+use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{IamKind, KeyId, KeyReference};
 use kms_platform::errors::OperationError;
 use kms_policy::{Finding, Kind, counted_length};
@@ -18,7 +18,7 @@ const HOLDER_KINDS: [IamKind; 4] = [IamKind::User, IamKind::Group, IamKind::Role
 /// A resource that has policies.
 enum Holder<'s> {
     Iam(&'s Arc<IamResource>),
-    Key(KeyId),
+    Key(&'s Key),
 }
 
 /// Checks the document in the request.
@@ -51,22 +51,21 @@ pub(crate) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationE
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let checker = PolicyChecker::new(state, &iam.call.context, IamOperation::ALL);
-        let rows = HOLDER_KINDS.into_iter().enumerate().flat_map(|(number, kind)| {
-            let rows = state.iam_of(account, kind);
-            rows.map(move |row| (format!("{number} {}", sort_key(&row)), Holder::Iam(row)))
-        });
-        let keys = state.keys_of(account, None);
-        // The policy of a service's key cannot be changed.
-        let keys = keys.filter(|key| !key.policy.is_empty() && !state.is_service_key(&key.name));
-        let keys = keys.map(|key| (format!("key {}", key.name.key_id), Holder::Key(key.name.key_id)));
-        let mut holders: Vec<_> = rows.chain(keys).collect();
-        holders.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let position = iam.position()?;
+        let rows = (HOLDER_KINDS.into_iter().enumerate())
+            .flat_map(|(section, kind)| position.resources_in(section, state, (account, kind)))
+            .map(|(sort_key, row)| (sort_key, Holder::Iam(row)));
+        let after = position.within("key").and_then(|start| start.head().parse().ok());
+        let keys =
+            (state.keys_of(account, after)).map(|key| (format!("key {}", key.name.key_id), Holder::Key(key)));
         let (findings, marker) = iam.paginate(
-            holders.into_iter(),
+            rows.chain(keys),
             |(sort_key, _)| sort_key.clone(),
             |(_, holder)| match holder {
                 Holder::Iam(row) => check_iam_resource(&checker, row),
-                Holder::Key(key_id) => check_key(&checker, iam, authorizer, key_id),
+                // The policy of a service's key cannot be changed.
+                Holder::Key(key) if key.policy.is_empty() || state.is_service_key(&key.name) => Vec::new(),
+                Holder::Key(key) => check_key(&checker, iam, authorizer, key.name.key_id),
             },
         )?;
         Ok(ResponseValue::one("Findings", findings.concat()).with_marker(marker))

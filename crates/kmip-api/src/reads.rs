@@ -10,9 +10,6 @@ use kms_kmip::Reason;
 use kms_platform::errors::OperationError;
 use kms_service::authorization::Authorizer;
 
-/// Long searches run one at a time, so that together they use at most one processor.
-static LONG_SEARCH: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 impl ClientRequest<'_> {
     pub(crate) async fn read(&self) -> Outcome {
         let fetched = self.fetch_target().await?;
@@ -36,8 +33,7 @@ impl ClientRequest<'_> {
         let (scope, payload) = (self.session.scope(&self.state), &self.request.payload);
         self.check_permission().await?;
         let mut located = if scope.is_long_search(self.request) {
-            let _turn = LONG_SEARCH.lock().await;
-            tokio::task::block_in_place(|| scope.locate(payload))?
+            self.service.scan(self.call, || scope.locate(payload)).await??
         } else {
             scope.locate(payload)?
         };

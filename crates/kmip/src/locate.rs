@@ -28,17 +28,29 @@ impl<'a> Scope<'a> {
         self.candidates(&filters).nth(SHORT_SEARCH_OBJECTS_MAX).is_some()
     }
 
-    /// Returns the objects that a search must examine. With an id or a name, those are only the ones that have it.
-    fn candidates(self, filters: &[Filter<'_>]) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
-        let id = filters
+    /// Returns the objects that a search must examine: those with its id, its name or the rarest of its indexed
+    /// attributes, or else the whole scope.
+    fn candidates(self, filters: &[Filter<'_>]) -> Box<dyn Iterator<Item = (&'a Key, &'a KmipObject)> + 'a> {
+        if let Some(id) = filters
             .iter()
-            .find(|filter| filter.attribute.name == UNIQUE_IDENTIFIER);
+            .find(|filter| filter.attribute.name == UNIQUE_IDENTIFIER)
+        {
+            let found = id.attribute.value.text().ok().and_then(|id| self.resolve(id));
+            return Box::new(found.into_iter());
+        }
         let name = filters.iter().find_map(Filter::name);
-        let with_id = id.and_then(|id| self.resolve(id.attribute.value.text().ok()?));
-        let listed = id
-            .is_none()
-            .then(|| self.state.kmip_objects_in(self.account, self.name, name));
-        with_id.into_iter().chain(listed.into_iter().flatten())
+        let indexed = filters.iter().filter(|filter| filter.is_indexed());
+        let encoded: Vec<_> = indexed
+            .map(|filter| (filter.attribute.name, filter.attribute.value.encode()))
+            .collect();
+        let attributes: Vec<_> = encoded
+            .iter()
+            .map(|(name, value)| (*name, value.as_slice()))
+            .collect();
+        match self.state.kmip_objects_with(self.account, self.name, &attributes) {
+            Some(holders) if !name.as_ref().is_some_and(KmipLabel::is_unique) => Box::new(holders),
+            _ => Box::new(self.state.kmip_objects_in(self.account, self.name, name)),
+        }
     }
 
     /// Returns all objects that match the payload of a Locate, oldest first.
@@ -173,6 +185,14 @@ fn read_filters(payload: &Item) -> Result<Vec<Filter<'_>>, Failure> {
 impl Filter<'_> {
     fn name(&self) -> Option<KmipLabel> {
         Some(KmipLabel::Name(self.attribute.object_name().ok()??.to_owned()))
+    }
+
+    /// Whether only objects match that store this very value, or these very fields of a structure.
+    fn is_indexed(&self) -> bool {
+        let Attribute { name, value, .. } = &self.attribute;
+        !attributes::is_derived(name)
+            && !matches!(*name, NAME | USAGE_MASK)
+            && !matches!(value.value, Value::DateTime(_))
     }
 
     fn matches(&self, held: &Value) -> bool {

@@ -105,7 +105,7 @@ impl KmipClient {
     /// Identifies the device with this certificate. Returns `None` if several users have enrolled the
     /// certificate, so that another account's home region cannot divert the device's keys.
     pub fn enrolled(state: &State, fingerprint: Fingerprint) -> Option<Self> {
-        let mut enrolments = state.kmip_devices(Some(fingerprint.0));
+        let mut enrolments = state.kmip_devices(fingerprint.0);
         let (user, device) = enrolments.next().filter(|_| enrolments.next().is_none())?;
         Some(Self {
             account: user.account,

@@ -108,6 +108,11 @@ impl Document {
         self.principals.iter()
     }
 
+    /// The principals named in Allow statements.
+    pub fn allowed_principals(&self) -> impl Iterator<Item = &PrincipalName> {
+        self.allowed_principals.iter()
+    }
+
     /// Whether any Allow names the caller (by current ARN or unique id), its role, its account or `*`.
     ///
     /// This is a quick lookup that evaluates no statement, so it ignores actions and conditions.

@@ -26,6 +26,7 @@ mod key_policy;
 mod malformed;
 mod principal;
 mod principals;
+mod reach;
 mod renaming;
 mod request;
 mod session_arn;

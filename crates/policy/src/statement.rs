@@ -100,6 +100,18 @@ impl Statement {
         of_resources.chain(self.conditions.iter().flat_map(Condition::keys))
     }
 
+    /// The text after the last slash of each resource, or `None` if the statement leaves that open.
+    pub(crate) fn resource_names(&self) -> Option<Vec<&str>> {
+        match &self.resources {
+            Resources::None => Some(Vec::new()),
+            Resources::All | Resources::Some { negated: true, .. } => None,
+            Resources::Some { patterns, .. } => patterns
+                .iter()
+                .map(|pattern| Some(pattern.suffix()?.rsplit_once('/')?.1))
+                .collect(),
+        }
+    }
+
     /// Whether the statement covers this action. Check this first: it rules out most statements and reads no
     /// condition keys.
     pub(crate) fn covers_action(

@@ -100,6 +100,14 @@ impl Template {
         })
     }
 
+    /// The text with which every matching value ends, or `None` if the template has variables.
+    pub(crate) fn suffix(&self) -> Option<&str> {
+        match &self.text {
+            Text::Fixed(pattern) => pattern.suffix(),
+            Text::Composed(_) => None,
+        }
+    }
+
     /// Whether the template matches `value`, which must have passed through [`Comparison::normalize`]. A
     /// template with a variable that has neither a value nor a default matches nothing.
     pub(crate) fn matches(&self, value: &str, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {

@@ -36,6 +36,11 @@ impl Pattern {
         Self::new(text.bytes().map(wildcard_or_byte).collect())
     }
 
+    /// The text after the last wildcard.
+    pub(crate) fn suffix(&self) -> Option<&str> {
+        str::from_utf8(self.bytes.rsplit(|byte| matches!(*byte, ANY | ONE)).next()?).ok()
+    }
+
     /// Whether the pattern matches the whole of `text`.
     pub(crate) fn matches(&self, text: &str, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
         self.matches_segmented(text, 0, context)

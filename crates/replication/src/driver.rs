@@ -33,6 +33,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kms_domain::State;
 use kms_domain::model::endpoints::distinct_endpoints;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
@@ -324,4 +325,12 @@ async fn stop_all(shared: &Shared, running: &mut BTreeMap<RegionName, Running>) 
         .unwrap_or_else(PoisonError::into_inner)
         .clear();
     shared.board.clear();
+}
+
+/// How often a task scans all keys or identities although it expects no work. A large region does so less often, so
+/// that its idle cost stops growing.
+pub(crate) fn idle_scan_interval(state: &State) -> Duration {
+    const ROWS_PER_SECOND: u64 = 1_000;
+    let identities: usize = state.identity_rows().iter().map(|(_, rows, _)| rows).sum();
+    Duration::from_secs(((state.key_count() + identities) as u64 / ROWS_PER_SECOND).max(60))
 }

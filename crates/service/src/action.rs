@@ -11,6 +11,11 @@ pub const UNKNOWN_OPERATION: &str = "Unknown";
 pub trait CallAction: Copy + Into<Action> {
     /// Whether the action can change the state. The audit trail then records an intent before it runs.
     fn is_change(self) -> bool;
+
+    /// Whether the action reads many rows. [`Service::read`](crate::Service::read) then runs it as a scan.
+    fn is_listing(self) -> bool {
+        false
+    }
 }
 
 /// An action that changes nothing, and has no type of its own.
@@ -42,6 +47,10 @@ macro_rules! operations {
                 match self {
                     $(Self::$name => stringify!($kind) == "change",)+
                 }
+            }
+
+            fn is_listing(self) -> bool {
+                self.as_str().starts_with("List")
             }
         }
     };

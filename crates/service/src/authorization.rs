@@ -168,7 +168,7 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
         let found = self
             .state
             .resolve(self.call.account(), reference)
-            .map(Resource::Key);
+            .map(|resolved| Resource::Key(resolved.for_scan()));
         let resource = found.clone().unwrap_or_else(|_| self.absent(reference));
         self.for_action(Operation::GetKeyPolicy).authorize(resource)?;
         Ok(found?)

@@ -194,7 +194,7 @@ impl Turns {
     /// # Errors
     /// [`OperationError::Throttled`] if too many of the account's calls are waiting, or a timeout at the
     /// call's deadline.
-    pub(crate) async fn take(&self, call: &Call) -> Result<Option<Turn>, OperationError> {
+    pub(crate) async fn take<A: CallAction>(&self, call: &Call<A>) -> Result<Option<Turn>, OperationError> {
         if !call.shares_node {
             return Ok(None);
         }

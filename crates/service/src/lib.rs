@@ -28,6 +28,7 @@ pub mod page;
 pub mod policies;
 mod rates;
 mod ready;
+mod scans;
 pub mod secret_fields;
 pub mod service_keys;
 pub mod sessions;
@@ -50,6 +51,7 @@ use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change
 pub use self::conditions::Members;
 use self::fairness::Scheduler;
 use self::rates::Rates;
+use self::scans::Scans;
 use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
 use self::usage::KeyUsages;
@@ -129,6 +131,7 @@ pub struct Service {
     pub rate_clock: RateClock,
     rates: Rates,
     scheduler: Scheduler,
+    scans: Scans,
     unresponsive: TimedOutRegions,
     slow: TimedOutRegions,
     /// The maximum number of on-demand rotations per key.
@@ -188,6 +191,7 @@ impl Service {
             rates: Rates::new(parts.config.rates.clone(), rate_clock.clone()),
             rate_clock,
             scheduler: Scheduler::default(),
+            scans: Scans::default(),
             unresponsive: TimedOutRegions::default(),
             slow: TimedOutRegions::default(),
             on_demand_rotations_max: parts.config.limits.on_demand_rotations_max,
@@ -237,14 +241,22 @@ impl Service {
         W: Future<Output = Result<T, OperationError>>,
     {
         self.rates.count(call)?;
-        let mut timed_view = call.timed_view.clone();
+        let (mut timed_view, mut turn) = (call.timed_view.clone(), None);
         loop {
             let TimedView { view, read_at } = match timed_view.take() {
                 Some(timed_view) => timed_view,
                 None => self.read_view(call.deadline).await?,
             };
+            // A repetition keeps the turn, because the wait for it may be what made the view too old.
+            if turn.is_none() && call.action.is_listing() {
+                turn = Some(Box::pin(self.scans.turn(call)).await?);
+            }
             call.clear_rulings();
-            let decided = decide(&Authorizer::new(call, &view.state))?;
+            let authorizer = Authorizer::new(call, &view.state);
+            let decided = match &turn {
+                Some(turn) => turn.run(|| decide(&authorizer))?,
+                None => decide(&authorizer)?,
+            };
             drop(view);
             let result = work(decided).await?;
             if read_at.elapsed() <= DECISION_AGE_MAX {

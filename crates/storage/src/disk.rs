@@ -29,6 +29,7 @@ mod trail;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use redb::Database;
 use zeroize::Zeroizing;
@@ -65,6 +66,7 @@ pub struct DataFolder {
     boot: BootCounter,
     peers: PeerTable,
     log: LogStore,
+    pub(crate) image_bytes: Arc<AtomicU64>,
     _refiller: ReserveRefiller,
     _lock: File,
 }
@@ -209,6 +211,7 @@ impl DataFolder {
             boot,
             peers,
             log,
+            image_bytes: Arc::default(),
             _refiller: refiller,
             _lock: lock,
         })
@@ -300,6 +303,11 @@ impl DataFolder {
     /// Returns the folder that holds the snapshot files.
     pub fn snapshot_folder(&self) -> PathBuf {
         self.path.join(SNAPSHOT_FOLDER)
+    }
+
+    /// Returns the disk space that the image occupied when it was last read or written.
+    pub fn image_bytes(&self) -> u64 {
+        self.image_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the folder that holds the image.

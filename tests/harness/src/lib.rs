@@ -64,6 +64,7 @@ pub mod guide;
 pub mod health;
 pub mod hsm_region;
 pub mod http_callers;
+pub mod iam_calls;
 pub mod imports;
 pub mod interop;
 pub mod kmip;

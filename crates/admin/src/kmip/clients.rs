@@ -87,7 +87,7 @@ impl AdminCall {
                 &device.scope,
                 &request.user_name,
             );
-            match state.kmip_devices(Some(device.fingerprint)).next() {
+            match state.kmip_devices(device.fingerprint).next() {
                 None => user.kmip_devices.push(device.clone()),
                 Some((holder, held)) if holder.id == user.id && *held == device => {}
                 Some((holder, held)) => {
@@ -105,7 +105,7 @@ impl AdminCall {
         Ok(v1::AddKmipDeviceResponse {
             device: changed
                 .state()
-                .kmip_devices(Some(device.fingerprint))
+                .kmip_devices(device.fingerprint)
                 .next()
                 .map(describe),
         })
@@ -117,7 +117,7 @@ impl AdminCall {
     ) -> Result<v1::RemoveKmipDeviceResponse, OperationError> {
         let removed = fingerprint(&request.fingerprint)?;
         let decide = |allowed: &Authorized| {
-            let (user, _) = (allowed.state().kmip_devices(Some(removed)))
+            let (user, _) = (allowed.state().kmip_devices(removed))
                 .max_by_key(|(user, _)| user.home == self.config.region)
                 .ok_or_else(|| KmsError::NotFound("no enrolled device has this fingerprint".into()))?;
             let mut user = user.clone();
@@ -133,14 +133,27 @@ impl AdminCall {
         &self,
         request: v1::ListKmipDevicesRequest,
     ) -> Result<v1::ListKmipDevicesResponse, OperationError> {
-        let view = self.view().await?;
-        let page = Page::of(
-            view.state.kmip_devices(None),
-            |(user, device)| format!("{}{}", Fingerprint(device.fingerprint), user.id),
-            describe,
-            request.limit,
-            request.marker.as_deref(),
-        )?;
+        let position = |(user, device): &(&IamResource, &KmipDevice)| {
+            format!("{}{}", Fingerprint(device.fingerprint), user.id)
+        };
+        let list = |state: &State| {
+            let rows_after = |after: Option<String>| {
+                let after = after.unwrap_or_default();
+                let first = after
+                    .get(..Fingerprint([0; 32]).to_string().len())
+                    .and_then(|text| fingerprint(text).ok());
+                (state.kmip_devices_from(first.unwrap_or_default()))
+                    .skip_while(move |row| position(row) <= after)
+            };
+            Page::of(
+                rows_after,
+                position,
+                describe,
+                request.limit,
+                request.marker.as_deref(),
+            )
+        };
+        let page = self.scan(list).await?;
         Ok(v1::ListKmipDevicesResponse {
             devices: page.entries,
             truncated: page.next_marker.is_some(),

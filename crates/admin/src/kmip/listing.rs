@@ -3,8 +3,9 @@
 use crate::call::AdminCall;
 use crate::convert::time;
 use crate::identities::{Page, parse_field};
+use itertools::Either;
 use kms_domain::model::key::{Key, KeyName};
-use kms_domain::model::kmip::KmipObject;
+use kms_domain::model::kmip::{KmipLabel, KmipObject};
 use kms_domain::model::kmip_regions::AccountScope;
 use kms_domain::model::multi_region::ReplicaPhase;
 use kms_domain::vocabulary::{AccountId, KmipScope, Timestamp};
@@ -22,10 +23,10 @@ const DUPLICATE_NAME: &str = "DuplicateName";
 
 type Problems = BTreeMap<KeyName, BTreeSet<&'static str>>;
 
-/// Returns the KMIP objects that have problems, with the names that admin.proto gives those. It scans all objects.
+/// Returns the KMIP objects that have problems, with the names that admin.proto gives those.
 pub fn kmip_problems(state: &State, now: Timestamp) -> Problems {
     let mut problems = Problems::new();
-    for (key, object) in state.kmip_objects() {
+    for (key, object) in state.suspect_kmip_objects() {
         for problem in problems_with_copies(state, key, object, now) {
             problems.entry(key.name).or_default().insert(problem);
         }
@@ -85,11 +86,7 @@ impl AdminCall {
         &self,
         request: v1::ListKmipObjectsRequest,
     ) -> Result<v1::ListKmipObjectsResponse, OperationError> {
-        let view = self.view().await?;
-        let now = self.clock.now();
-        tokio::task::spawn_blocking(move || list(&view.state, &request, now))
-            .await
-            .map_err(|_| KmsError::Internal("the listing was interrupted".to_owned()))?
+        self.scan(|state| list(state, &request, self.clock.now())).await
     }
 
     pub(crate) async fn describe_kmip_object(
@@ -128,9 +125,9 @@ pub(super) fn find(state: &State, id: &str) -> Result<KeyName, OperationError> {
     if let Some(name) = with_id {
         return Ok(name);
     }
-    let mut imported = state
-        .kmip_objects()
-        .filter(|(_, object)| object.identifier.as_deref() == Some(id));
+    let label = KmipLabel::Identifier(id.to_owned());
+    let mut imported = (state.kmip_scopes())
+        .flat_map(|(account, scope, _)| state.kmip_objects_in(account, scope, Some(label.clone())));
     match (imported.next(), imported.next()) {
         (Some((key, _)), None) => Ok(key.name),
         (None, _) => Err(not_found(id).into()),
@@ -166,16 +163,26 @@ fn list(
         .as_deref()
         .map(|scope| parse_field("scope", scope))
         .transpose()?;
-    let rows = state
-        .keys()
-        .filter_map(|key| Some((key, key.kmip_object()?)))
-        .filter(|(key, object)| {
-            account.is_none_or(|account| account == key.name.account)
-                && scope.as_ref().is_none_or(|scope| *scope == object.scope)
-                && (!request.only_problems || !problems_of(state, key, object, now).is_empty())
-        });
+    let rows_after = |after: Option<KeyName>| {
+        let keys = match request.only_problems {
+            true => {
+                let names = kmip_problems(state, now).into_keys();
+                Either::Left(
+                    names
+                        .filter(move |name| Some(*name) > after)
+                        .filter_map(|name| state.key(&name)),
+                )
+            }
+            false => Either::Right(state.kmip_keys(account, scope.as_ref(), after)),
+        };
+        keys.filter_map(|key| Some((key, key.kmip_object()?)))
+            .filter(|(key, object)| {
+                account.is_none_or(|account| account == key.name.account)
+                    && scope.as_ref().is_none_or(|scope| *scope == object.scope)
+            })
+    };
     let page = Page::of(
-        rows,
+        rows_after,
         |(key, _)| key.name,
         |(key, object)| describe(state, key, object, now),
         request.limit,
@@ -194,17 +201,13 @@ fn list(
 }
 
 fn scopes(state: &State) -> Vec<v1::KmipScope> {
-    let mut counts: BTreeMap<(AccountId, &KmipScope), u64> = BTreeMap::new();
-    for (key, object) in state.kmip_objects() {
-        *counts.entry((key.name.account, &object.scope)).or_default() += 1;
-    }
-    counts
-        .into_iter()
+    state
+        .kmip_scopes()
         .take(LISTED_SCOPES_MAX)
-        .map(|((account, scope), object_count)| v1::KmipScope {
+        .map(|(account, scope, objects)| v1::KmipScope {
             account_id: account.to_string(),
             scope: scope.to_string(),
-            object_count,
+            object_count: objects as u64,
         })
         .collect()
 }

@@ -43,14 +43,11 @@ impl AdminCall {
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());
         }
-        let keys = view
-            .state
-            .keys()
-            .filter(|key| came_from(&view.state, key, &region));
-        let keys = keys
+        let keys: Vec<KeyName> = (view.state.replicable_keys(after))
+            .filter(|key| came_from(&view.state, key, &region))
             .map(|key| key.name)
-            .filter(|name| after.is_none_or(|after| *name > after));
-        let keys: Vec<KeyName> = keys.take(KEYS_PER_CALL).collect();
+            .take(KEYS_PER_CALL)
+            .collect();
         let next_marker = (keys.len() == KEYS_PER_CALL).then(|| keys.last().map(ToString::to_string));
         let mut response = v1::GiveBackKeysResponse {
             next_marker: next_marker.flatten(),

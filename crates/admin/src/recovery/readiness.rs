@@ -4,6 +4,7 @@
 //! samples that exercise its own keys, grants and policies. Both evaluate every sample with the code that
 //! decides real calls, and `kmsctl` reports where they disagree.
 
+mod callers;
 mod causes;
 mod conditions;
 mod evaluation;
@@ -84,12 +85,12 @@ impl AdminCall {
         .await
     }
 
-    /// Runs `work` on a linearizable view, away from the threads that serve calls.
-    async fn examine<T: Send + 'static>(
+    /// Runs `work` on a linearizable view, as a scan.
+    async fn examine<T>(
         &self,
         lost: &str,
         stand_in: &str,
-        work: impl FnOnce(&Outage<'_>) -> Result<T, OperationError> + Send + 'static,
+        work: impl FnOnce(&Outage<'_>) -> Result<T, OperationError>,
     ) -> Result<T, OperationError> {
         let lost: RegionName = parse_field("lost", lost)?;
         let stand_in: RegionName = parse_field("stand_in", stand_in)?;
@@ -98,15 +99,14 @@ impl AdminCall {
             let text = format!("exactly one of {lost} and {stand_in} must be this region, {own}");
             return Err(KmsError::Validation(text).into());
         }
-        let view = self.view().await?;
-        view.state.check_fence()?;
         let section = self.config.stand_in.as_ref();
         let accepts_guests = section.is_some_and(|section| section.guest_regions().contains(&lost));
         let services = Arc::new(self.config.services.clone());
         let now = self.clock.now();
-        let task = tokio::task::spawn_blocking(move || -> Result<T, OperationError> {
+        self.scan(|state| {
+            state.check_fence()?;
             let outage = Outage {
-                state: &view.state,
+                state,
                 own,
                 lost,
                 stand_in,
@@ -121,8 +121,7 @@ impl AdminCall {
                 );
             }
             work(&outage)
-        });
-        task.await
-            .map_err(|error| KmsError::Internal(format!("the readiness check failed: {error}")))?
+        })
+        .await
     }
 }

@@ -19,25 +19,26 @@ impl AdminCall {
         &self,
         request: v1::ListUndoneChangesRequest,
     ) -> Result<v1::ListUndoneChangesResponse, OperationError> {
-        let view = self.view().await?;
-        let state = &view.state;
-        let page = Page::of(
-            state.rolled_back_changes(),
-            |changes| changes.key,
-            |changes| describe_changes(state, &changes),
-            request.limit,
-            request.marker.as_deref(),
-        )?;
-        Ok(v1::ListUndoneChangesResponse {
-            keys: page.entries,
-            truncated: page.next_marker.is_some(),
-            next_marker: page.next_marker,
-            as_of: state.region().and_then(|region| region.as_of).map(time),
-            restored_access: match request.marker {
-                None => restored_access(state),
-                Some(_) => Vec::new(),
-            },
+        self.scan(|state| {
+            let page = Page::of(
+                |after| state.rolled_back_changes_after(after),
+                |changes| changes.key,
+                |changes| describe_changes(state, &changes),
+                request.limit,
+                request.marker.as_deref(),
+            )?;
+            Ok(v1::ListUndoneChangesResponse {
+                keys: page.entries,
+                truncated: page.next_marker.is_some(),
+                next_marker: page.next_marker,
+                as_of: state.region().and_then(|region| region.as_of).map(time),
+                restored_access: match request.marker {
+                    None => restored_access(state),
+                    Some(_) => Vec::new(),
+                },
+            })
         })
+        .await
     }
 
     /// Reapplies or discards the rolled-back changes of one key.

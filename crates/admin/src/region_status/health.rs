@@ -58,6 +58,7 @@ impl AdminCall {
                 .map(ToString::to_string)
                 .collect(),
             migration_problem: self.key_stores.previous.problem(state),
+            identity_rows: state.identity_rows().map(identity_rows).into(),
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
             resigned_after_stall_ms: stalls.resigned.map(milliseconds),
@@ -128,6 +129,14 @@ impl AdminCall {
     }
 }
 
+fn identity_rows((kind, rows, rows_max): (&str, usize, usize)) -> v1::IdentityRows {
+    v1::IdentityRows {
+        kind: kind.to_owned(),
+        rows: rows as u64,
+        rows_max: rows_max as u64,
+    }
+}
+
 fn fence_cause(state: &State) -> Option<&'static str> {
     state.region().filter(|region| region.fenced)?;
     Some(match state.fence_reason() {
@@ -138,7 +147,7 @@ fn fence_cause(state: &State) -> Option<&'static str> {
     })
 }
 
-/// Fills in the fields whose cost grows with the state. In a healthy region, it scans only the KMIP objects.
+/// Fills in the fields whose cost grows with the state. In a healthy region, it scans almost nothing.
 fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1::NodeHealth {
     health.keys_without_primary = Some(state.orphans().count() as u64);
     health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
@@ -153,7 +162,9 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
             .lag_ms
             .max(Some(oldest.map_or(0, |since| log_now.since_ms(since))));
         if report.problem.is_some() && !report.lost {
-            let copies = state.keys().filter_map(|key| key.multi_region.as_ref());
+            let copies = state
+                .replicable_keys(None)
+                .filter_map(|key| key.multi_region.as_ref());
             let keys = copies.filter(|copy| copy.epoch.region == peer.name);
             let accounts = state
                 .accounts()

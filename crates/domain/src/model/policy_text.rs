@@ -7,6 +7,9 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
+/// A scan keeps the parsed form of a document that this many rows share, because it costs each of them little.
+const WIDELY_SHARED_ROWS: usize = 32;
+
 /// A policy document. Documents compare as their texts do. The empty text, which most keys have, allocates
 /// nothing.
 #[derive(Clone, Default)]
@@ -23,6 +26,13 @@ impl PolicyText {
     pub fn document(&self, kind: Kind) -> Option<&Document> {
         let Inner { text, document } = self.0.as_deref()?;
         document.get_or_init(|| Document::parse(text, kind).ok()).as_ref()
+    }
+
+    /// Returns a copy whose parsed form is freed with it, unless the document is empty, parsed already or widely shared.
+    pub(crate) fn disposable_copy(&self) -> Option<Self> {
+        let inner = self.0.as_ref()?;
+        (inner.document.get().is_none() && Arc::strong_count(inner) < WIDELY_SHARED_ROWS)
+            .then(|| inner.text.as_str().into())
     }
 
     /// Whether both values are clones of one document.

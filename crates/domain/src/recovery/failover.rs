@@ -87,35 +87,26 @@ impl State {
     /// Previews a failover. Lists the copies here that have no primary now, or would have none if the regions
     /// in `lost` were lost. Each comes with whether it is eligible for the primary role. The list is in order
     /// of key name and starts after `after`.
-    pub fn orphans_without(
-        &self,
-        lost: &[RegionName],
+    pub fn orphans_without<'a>(
+        &'a self,
+        lost: &'a [RegionName],
         after: Option<KeyName>,
     ) -> impl Iterator<Item = (KeyName, bool)> {
         let holders: BTreeSet<&RegionName> = self.losses().map(|loss| &loss.region).chain(lost).collect();
-        let would_be = |copy: &MultiRegion| {
-            self.is_orphan(copy) || last_holders(copy).any(|region| lost.contains(region))
+        let would_be = move |copy: &MultiRegion| {
+            last_holders(copy).any(|region| holders.contains(region))
+                && (self.is_orphan(copy) || last_holders(copy).any(|region| lost.contains(region)))
         };
-        let mut copies = BTreeSet::new();
-        for region in holders {
-            let first = (region.clone(), 0, KeyName::FIRST);
-            let held = self.derived.keys_by_holder.range(first..);
-            for (_, _, name) in held.take_while(|(holder, ..)| holder == region) {
-                let key = self.key(name).filter(|_| after.is_none_or(|after| *name > after));
-                // A restored copy of a deleted key needs no primary.
-                let key = key.filter(|key| !key.was_destroyed());
-                let copy = key.and_then(|key| Some((key, key.multi_region.as_deref()?)));
-                if let Some((key, _)) = copy.filter(|(_, copy)| would_be(copy)) {
-                    copies.insert((*name, is_eligible(self, key)));
-                }
-            }
-        }
-        copies.into_iter()
+        // A restored copy of a deleted key needs no primary.
+        self.replicable_keys(after)
+            .filter(move |key| !key.was_destroyed() && key.multi_region.as_deref().is_some_and(&would_be))
+            .map(|key| (key.name, is_eligible(self, key)))
     }
 
-    /// This region's primaries that must react to the newest loss. Scans all keys.
+    /// This region's primaries that must react to the newest loss. Scans all keys that have copies.
     pub fn keys_blocked_by_loss(&self) -> impl Iterator<Item = &Arc<Key>> {
-        self.keys().filter(|key| is_blocked_by_loss(self, key))
+        self.replicable_keys(None)
+            .filter(|key| is_blocked_by_loss(self, key))
     }
 
     /// Whether this region has an orphan whose primary role it still intends to take.

@@ -18,8 +18,15 @@ use std::sync::Arc;
 impl State {
     /// The rolled-back changes that are not in force again by now, in order of key name.
     pub fn rolled_back_changes(&self) -> impl Iterator<Item = RolledBackChanges> {
-        self.rolled_back_changes
-            .values()
+        self.rolled_back_changes_after(None)
+    }
+
+    /// Those of [`State::rolled_back_changes`] whose keys follow `after`.
+    pub fn rolled_back_changes_after(
+        &self,
+        after: Option<KeyName>,
+    ) -> impl Iterator<Item = RolledBackChanges> {
+        crate::state::rows_after(&self.rolled_back_changes, after)
             .filter_map(|rolled_back| self.not_in_force(rolled_back))
     }
 

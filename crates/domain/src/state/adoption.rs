@@ -5,7 +5,6 @@ use crate::model::adoption::{AWAITING_ADOPTION_POLICY, Adoption};
 use crate::model::key::KeyName;
 use crate::model::policy_text::PolicyText;
 use crate::vocabulary::AccountId;
-use std::ops::Bound;
 
 impl State {
     /// The marker of a key that was adopted, even if it has been deleted since.
@@ -15,10 +14,7 @@ impl State {
 
     /// The markers that follow the key `after`, in order.
     pub fn adoptions(&self, after: Option<KeyName>) -> impl Iterator<Item = &Adoption> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.adoptions
-            .range((start, Bound::Unbounded))
-            .map(|(_, row)| row.as_ref())
+        super::rows_after(&self.adoptions, after).map(AsRef::as_ref)
     }
 
     /// Whether the account has ever had an adopted key in this region.

@@ -8,6 +8,7 @@ use crate::model::identity::{AccessKey, Block, IdentityId};
 use crate::model::key::KeyName;
 use crate::model::last_use::LastUse;
 use crate::vocabulary::{AccessKeyId, AccountId, GrantId, IamId, IamKind, Principal};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 impl State {
@@ -23,7 +24,17 @@ impl State {
 
     /// An account's IAM resources of one kind, sorted by name without regard to case.
     pub fn iam_of(&self, account: AccountId, kind: IamKind) -> impl Iterator<Item = &Arc<IamResource>> {
-        let first = (account, kind, String::new(), FIRST);
+        self.iam_from(account, kind, "")
+    }
+
+    /// Those of [`State::iam_of`] whose names in lower case are `first_name` or follow it.
+    pub fn iam_from<'s>(
+        &'s self,
+        account: AccountId,
+        kind: IamKind,
+        first_name: &str,
+    ) -> impl Iterator<Item = &'s Arc<IamResource>> + use<'s> {
+        let first = (account, kind, first_name.to_owned(), FIRST);
         let rows = self.derived.iam_names.range(first..);
         let own = rows.take_while(move |(owner, of, ..)| (*owner, *of) == (account, kind));
         own.filter_map(|(.., id)| self.iam_resources.get(id))
@@ -55,12 +66,37 @@ impl State {
         alike.filter_map(|(.., id)| self.iam_resources.get(id))
     }
 
-    /// The IAM resources that refer to `id`: a group's members, or those that use a policy as an attachment
-    /// or permissions boundary.
-    pub fn iam_referring_to(&self, id: IamId) -> impl Iterator<Item = &Arc<IamResource>> {
-        let rows = self.derived.iam_references.range((id, FIRST)..);
-        let referring = rows.take_while(move |(named, _)| *named == id);
-        referring.filter_map(|(_, by)| self.iam_resources.get(by))
+    /// Whether a group has members, or a policy is in use as an attachment or a permissions boundary.
+    pub(crate) fn is_iam_referenced(&self, id: IamId) -> bool {
+        let mut references = self.derived.iam_references.range((id, AccountId::FIRST, FIRST)..);
+        references.next().is_some_and(|(named, ..)| *named == id)
+    }
+
+    /// The IAM resources of an account that refer to `id`, by id from `after` (exclusive).
+    pub fn iam_referring_to(
+        &self,
+        id: IamId,
+        account: AccountId,
+        after: Option<IamId>,
+    ) -> impl Iterator<Item = &Arc<IamResource>> {
+        let start = Excluded((id, account, after.unwrap_or(FIRST)));
+        (self.derived.iam_references.range((start, Unbounded)))
+            .take_while(move |(named, owner, _)| (*named, *owner) == (id, account))
+            .filter_map(|(.., by)| self.iam_resources.get(by))
+    }
+
+    /// The members of a group in the order of [`State::iam_from`].
+    pub fn group_members<'s>(
+        &'s self,
+        group: IamId,
+        first_name: &str,
+    ) -> impl Iterator<Item = &'s Arc<IamResource>> + use<'s> {
+        (self
+            .derived
+            .group_members
+            .range((group, first_name.to_owned(), FIRST)..))
+        .take_while(move |(of, ..)| *of == group)
+        .filter_map(|(.., user)| self.iam_resources.get(user))
     }
 
     /// A user's access keys, excluding deleted ones.
@@ -123,8 +159,14 @@ impl State {
 
     /// All grants on a key, by id.
     pub fn grants_on(&self, key: KeyName) -> impl Iterator<Item = &Arc<Grant>> {
-        let all = (key, GrantId([0; 32]))..=(key, GrantId([0xff; 32]));
-        self.grants.range(all).map(|(_, grant)| grant)
+        self.grants_after(key, None)
+    }
+
+    /// Those of [`State::grants_on`] that follow `after`.
+    pub fn grants_after(&self, key: KeyName, after: Option<GrantId>) -> impl Iterator<Item = &Arc<Grant>> {
+        let start = after.map_or(Included((key, GrantId([0; 32]))), |id| Excluded((key, id)));
+        (self.grants.range((start, Unbounded)))
+            .map_while(move |((on, _), grant)| (*on == key).then_some(grant))
     }
 
     /// The number of grants on a key.
@@ -132,11 +174,19 @@ impl State {
         self.derived.grants_per_key.get(key).copied().unwrap_or(0)
     }
 
-    /// The grants that name `retiring` as their retiring principal, on keys of any account.
-    pub fn grants_retirable_by(&self, retiring: &str) -> impl Iterator<Item = &Arc<Grant>> {
+    /// The grants that name `retiring` as their retiring principal, on keys of any account. They are ordered by key and
+    /// id, from `after` (exclusive).
+    pub fn grants_retirable_by(
+        &self,
+        retiring: &str,
+        after: Option<(KeyName, GrantId)>,
+    ) -> impl Iterator<Item = &Arc<Grant>> {
         let wanted = retiring.to_owned();
-        let first = (wanted.clone(), KeyName::FIRST, GrantId([0; 32]));
-        let rows = self.derived.grants_by_retiring.range(first..);
+        let start = match after {
+            Some((key, id)) => Excluded((wanted.clone(), key, id)),
+            None => Included((wanted.clone(), KeyName::FIRST, GrantId([0; 32]))),
+        };
+        let rows = self.derived.grants_by_retiring.range((start, Unbounded));
         let own = rows.take_while(move |(by, ..)| *by == wanted);
         own.filter_map(|(_, key, id)| self.grants.get(&(*key, *id)))
     }

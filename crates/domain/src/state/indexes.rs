@@ -1,7 +1,9 @@
 //! Indexes that are derived from the rows and updated on every write.
 
 use super::grant_index::GrantIndex;
+use super::key_lists::KeyLists;
 use super::kmip::KmipIndex;
+use super::kmip_attributes::AttributeIndex;
 use super::peer_aliases::AliasChecksums;
 use super::protection::ProtectionIndex;
 use crate::limits::HANDOVER_WAIT_MS;
@@ -47,12 +49,16 @@ pub(crate) struct Indexes {
     pub(crate) live_access_keys: u64,
     pub(crate) access_keys_per_principal: OrdMap<Principal, u64>,
     pub(crate) active_access_keys_per_account: OrdMap<AccountId, u64>,
+    /// Access keys by account, including deleted ones.
+    pub(crate) access_keys_by_account: OrdSet<(AccountId, AccessKeyId)>,
     /// Access keys by user, excluding deleted ones.
     pub(crate) access_keys_by_user: OrdSet<(IamId, AccessKeyId)>,
     /// IAM resources by lowercase name, excluding deleted ones.
     pub(crate) iam_names: OrdSet<(AccountId, IamKind, String, IamId)>,
-    /// Pairs of a referenced IAM resource and a resource that refers to it.
-    pub(crate) iam_references: OrdSet<(IamId, IamId)>,
+    /// Each referenced IAM resource, with the account and the id of a resource that refers to it.
+    pub(crate) iam_references: OrdSet<(IamId, AccountId, IamId)>,
+    /// The members of each group, by lowercase name.
+    pub(crate) group_members: OrdSet<(IamId, String, IamId)>,
     /// Grants by key, grantee and the hash of their constraint.
     pub(crate) grants_by_grantee: GrantIndex,
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
@@ -61,7 +67,9 @@ pub(crate) struct Indexes {
     pub(crate) secrets_per_wrapping_key: OrdMap<crate::vocabulary::WrappingKeyId, u64>,
     /// Keys by their custom key store and external key id.
     pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,
+    pub(crate) key_lists: KeyLists,
     pub(crate) kmip: KmipIndex,
+    pub(crate) kmip_attributes: AttributeIndex,
     pub(crate) alias_checksums: AliasChecksums,
     pub(crate) protection: ProtectionIndex,
     /// Users by the fingerprints of their KMIP devices. `None` serves only as the start of a range.
@@ -111,7 +119,9 @@ impl Indexes {
                 }
                 self.keys_by_holder.extend(holders_of(key));
                 self.keys_by_store.extend(store_entry(key));
+                self.key_lists.insert(key);
                 self.kmip.insert(key);
+                self.kmip_attributes.insert(key);
                 self.protection.insert(key);
                 self.deadlines.extend(deadlines_of(key));
                 if starts_at_next_pulse(key) {
@@ -141,6 +151,7 @@ impl Indexes {
                     .entry(key)
                     .or_default()
                     .insert(row.alias.clone());
+                self.key_lists.insert_alias(row);
                 *self.aliases_per_account.entry(row.account).or_insert(0) += 1;
             }
             Row::Tombstone(row) if row.report_to.is_some() => {
@@ -190,7 +201,9 @@ impl Indexes {
                 self.deletions_to_start.remove(&key.name);
                 self.unconfirmed.remove(&key.name);
                 self.pending_disables.remove(&key.name);
+                self.key_lists.remove(key);
                 self.kmip.remove(key);
+                self.kmip_attributes.remove(key);
                 self.protection.remove(key);
                 if let Some(entry) = store_entry(key) {
                     self.keys_by_store.remove(&entry);
@@ -213,6 +226,7 @@ impl Indexes {
                 if !names.is_empty() {
                     self.aliases_by_key.insert(key, names);
                 }
+                self.key_lists.remove_alias(row);
                 decrement(&mut self.aliases_per_account, &row.account);
             }
             Row::Tombstone(row) => drop(self.unreported_tombstones.remove(&row.key)),
@@ -237,6 +251,8 @@ impl Indexes {
     }
 
     fn add_access_key(&mut self, row: &AccessKey) {
+        self.access_keys_by_account
+            .insert((row.principal.account(), row.id));
         if row.status == AccessKeyStatus::Deleted {
             return;
         }
@@ -256,6 +272,8 @@ impl Indexes {
     }
 
     fn remove_access_key(&mut self, row: &AccessKey) {
+        self.access_keys_by_account
+            .remove(&(row.principal.account(), row.id));
         if row.status == AccessKeyStatus::Deleted {
             return;
         }
@@ -278,7 +296,8 @@ impl Indexes {
                     .map(|device| (device.fingerprint, Some(row.id))),
             );
             self.iam_references
-                .extend(row.references().map(|named| (named, row.id)));
+                .extend(row.references().map(|named| (named, row.account, row.id)));
+            self.group_members.extend(memberships(row));
         }
     }
 
@@ -288,7 +307,10 @@ impl Indexes {
             self.kmip_devices.remove(&(device.fingerprint, Some(row.id)));
         }
         for named in row.references() {
-            self.iam_references.remove(&(named, row.id));
+            self.iam_references.remove(&(named, row.account, row.id));
+        }
+        for membership in memberships(row) {
+            self.group_members.remove(&membership);
         }
     }
 
@@ -313,6 +335,10 @@ impl Indexes {
 
 fn iam_name(row: &IamResource) -> (AccountId, IamKind, String, IamId) {
     (row.account, row.kind(), row.name.to_ascii_lowercase(), row.id)
+}
+
+fn memberships(row: &IamResource) -> impl Iterator<Item = (IamId, String, IamId)> {
+    (row.groups.iter()).map(|group| (*group, row.name.to_ascii_lowercase(), row.id))
 }
 
 /// Decrements a count and removes it at zero, so that equal rows always produce equal indexes.

@@ -10,11 +10,15 @@ use crate::model::kmip_regions::AccountScope;
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::{AccountId, Epoch, KmipScope, RegionName, Timestamp};
 use imbl::{OrdMap, OrdSet};
+use itertools::Itertools;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// An object's account and scope, one of its labels or `None` for the whole scope, and its position.
-type Entry = ((AccountId, KmipScope, Option<KmipLabel>), Timestamp, KeyName);
+/// An account and a scope, and a label or `None` for the whole scope.
+type List = (AccountId, KmipScope, Option<KmipLabel>);
+
+/// An object's position in a list.
+type Entry = (List, Timestamp, KeyName);
 
 /// Where the copies of an object are. Most objects of a scope have the same placement.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,11 +36,20 @@ pub(crate) struct KmipIndex {
     entries: OrdSet<Entry>,
     /// Counts the objects that are not destroyed. `None` serves only as the start of a range.
     placements: OrdMap<(AccountScope, Option<Placement>), u64>,
+    /// The unique labels that several objects have.
+    duplicates: OrdSet<List>,
+    /// The objects that lack copies: under each region for which none is requested, and under `None` while pending.
+    incomplete: OrdSet<(Option<RegionName>, KeyName)>,
 }
 
 impl KmipIndex {
     pub(super) fn insert(&mut self, key: &Key) {
-        self.entries.extend(entries_of(key));
+        for entry in entries_of(key) {
+            let list = entry.0.clone();
+            self.entries.insert(entry);
+            self.update_duplicates(list);
+        }
+        self.incomplete.extend(missing_copies_of(key));
         if let Some(placement) = placement_of(key) {
             *self.placements.entry(placement).or_insert(0) += 1;
         }
@@ -45,10 +58,29 @@ impl KmipIndex {
     pub(super) fn remove(&mut self, key: &Key) {
         for entry in entries_of(key) {
             self.entries.remove(&entry);
+            self.update_duplicates(entry.0);
+        }
+        for missing in missing_copies_of(key) {
+            self.incomplete.remove(&missing);
         }
         if let Some(placement) = placement_of(key) {
             decrement(&mut self.placements, &placement);
         }
+    }
+
+    fn update_duplicates(&mut self, list: List) {
+        if list.2.as_ref().is_some_and(KmipLabel::is_unique) && self.holders(list.clone()).nth(1).is_some() {
+            self.duplicates.insert(list);
+        } else {
+            self.duplicates.remove(&list);
+        }
+    }
+
+    fn holders(&self, wanted: List) -> impl Iterator<Item = KeyName> {
+        (self
+            .entries
+            .range((wanted.clone(), Timestamp(0), KeyName::FIRST)..))
+        .map_while(move |(list, _, key)| (*list == wanted).then_some(*key))
     }
 
     pub(crate) fn placements(&self) -> impl Iterator<Item = (&AccountScope, &Placement)> {
@@ -75,6 +107,22 @@ fn entries_of(key: &Key) -> Vec<Entry> {
         )
     };
     object.labels().map(Some).chain([None]).map(entry).collect()
+}
+
+fn missing_copies_of(key: &Key) -> impl Iterator<Item = (Option<RegionName>, KeyName)> {
+    let is_pending = key.kmip.as_ref().is_some_and(|copy| copy.copies_needed > 0);
+    (unrequested_regions(key).cloned().map(Some))
+        .chain(is_pending.then_some(None))
+        .map(|region| (region, key.name))
+}
+
+/// The regions that should have a copy of a primary's object, but for which none is requested.
+fn unrequested_regions(key: &Key) -> impl Iterator<Item = &RegionName> {
+    let object = (key.kmip_object()).filter(|object| !object.is_destroyed() && !key.is_replica());
+    (object.zip(key.multi_region.as_deref()).into_iter()).flat_map(|(object, copy)| {
+        (object.regions.iter())
+            .filter(|region| **region != copy.epoch.region && !copy.replicas.contains_key(region))
+    })
 }
 
 fn placement_of(key: &Key) -> Option<(AccountScope, Option<Placement>)> {
@@ -122,34 +170,29 @@ impl State {
         scope: &KmipScope,
         label: Option<KmipLabel>,
     ) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
-        let wanted = (account, scope.clone(), label);
-        self.derived
-            .kmip
-            .entries
-            .range((wanted.clone(), Timestamp(0), KeyName::FIRST)..)
-            .take_while(move |(list, ..)| *list == wanted)
-            .filter_map(|(.., key)| self.kmip_object(key))
+        (self.derived.kmip.holders((account, scope.clone(), label))).filter_map(|key| self.kmip_object(&key))
     }
 
-    /// The enrolled devices with their users, by fingerprint: all, or those with this one.
-    pub fn kmip_devices(
-        &self,
-        fingerprint: Option<[u8; 32]>,
-    ) -> impl Iterator<Item = (&IamResource, &KmipDevice)> {
-        (self
-            .derived
+    /// The enrolled devices that have this fingerprint, with their users.
+    pub fn kmip_devices(&self, fingerprint: [u8; 32]) -> impl Iterator<Item = (&IamResource, &KmipDevice)> {
+        self.kmip_devices_from(fingerprint)
+            .take_while(move |(_, device)| device.fingerprint == fingerprint)
+    }
+
+    /// The enrolled devices with their users, by fingerprint from `first` onwards.
+    pub fn kmip_devices_from(&self, first: [u8; 32]) -> impl Iterator<Item = (&IamResource, &KmipDevice)> {
+        self.derived
             .kmip_devices
-            .range((fingerprint.unwrap_or_default(), None)..))
-        .take_while(move |(listed, _)| fingerprint.is_none_or(|wanted| wanted == *listed))
-        .filter_map(|(listed, user)| {
-            let user: &IamResource = self.iam_resource(user.as_ref()?)?;
-            Some((
-                user,
-                user.kmip_devices
-                    .iter()
-                    .find(|device| device.fingerprint == *listed)?,
-            ))
-        })
+            .range((first, None)..)
+            .filter_map(|(listed, user)| {
+                let user: &IamResource = self.iam_resource(user.as_ref()?)?;
+                Some((
+                    user,
+                    user.kmip_devices
+                        .iter()
+                        .find(|device| device.fingerprint == *listed)?,
+                ))
+            })
     }
 
     /// Whether clients must not use a new object yet, because the loss of this region would lose it.
@@ -205,15 +248,27 @@ impl State {
         Ok(())
     }
 
-    /// The pairs of objects that share a unique label, older first. This scans all objects.
+    /// The pairs of objects that share a unique label, older first.
     pub fn duplicate_kmip_labels(&self) -> impl Iterator<Item = [KeyName; 2]> {
-        let entries = &self.derived.kmip.entries;
-        entries
-            .iter()
-            .zip(entries.iter().skip(1))
-            .filter_map(|((list, _, older), (next_list, _, newer))| {
-                (list == next_list && list.2.as_ref()?.is_unique()).then_some([*older, *newer])
-            })
+        let index = &self.derived.kmip;
+        (index.duplicates.iter()).flat_map(|list| {
+            index
+                .holders(list.clone())
+                .tuple_windows()
+                .map(|(older, newer)| [older, newer])
+        })
+    }
+
+    /// Returns objects that include all which are pending or lack a copy. An object may repeat.
+    pub(crate) fn incomplete_kmip_objects(&self) -> impl Iterator<Item = (&Key, &KmipObject)> {
+        let index = &self.derived.kmip;
+        let regions = self.peers().map(|peer| Some(peer.name.clone())).chain([None]);
+        let incomplete = regions.flat_map(|wanted| {
+            (index.incomplete.range((wanted.clone(), KeyName::FIRST)..))
+                .map_while(move |(region, key)| (*region == wanted).then_some(*key))
+        });
+        let waiting = self.materials_covered_by(u64::MAX).map(|row| row.key);
+        incomplete.chain(waiting).filter_map(|key| self.kmip_object(&key))
     }
 
     /// Returns a copy of this state with an object from another region, for serving one request.
@@ -230,13 +285,8 @@ impl State {
     /// The paired regions that should have a copy of an object, but for which none is even requested. The region
     /// may have rejected its replica, for example. Only the primary's region reports them.
     pub fn missing_kmip_copies<'a>(&self, key: &'a Key) -> Vec<&'a RegionName> {
-        match (key.kmip_object(), &key.multi_region) {
-            (Some(object), Some(copy)) if !object.is_destroyed() && !key.is_replica() => object
-                .regions
-                .iter()
-                .filter(|region| self.peer(region).is_some() && !copy.replicas.contains_key(region))
-                .collect(),
-            _ => Vec::new(),
-        }
+        unrequested_regions(key)
+            .filter(|region| self.peer(region).is_some())
+            .collect()
     }
 }

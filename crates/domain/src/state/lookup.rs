@@ -2,6 +2,7 @@
 
 use super::State;
 use super::indexes::Deadline;
+use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCOUNT_ROWS_MAX, IAM_ROWS_MAX};
 use crate::model::endpoints::PublishedEndpoints;
 use crate::model::identity::{AccessKey, Account};
 use crate::model::key::{Alias, Key, KeyName, Material};
@@ -14,6 +15,7 @@ use crate::vocabulary::{
     AccessKeyId, AccountId, AliasName, HpkeKeyId, ImportTokenId, KeyArn, MaterialId, Principal, RegionName,
     Timestamp, WrappingKeyId,
 };
+use std::ops::Bound;
 use std::sync::Arc;
 
 impl State {
@@ -66,29 +68,6 @@ impl State {
     /// Returns this region's key with this name, whatever its key state.
     pub fn key(&self, name: &KeyName) -> Option<&Arc<Key>> {
         self.keys.get(name)
-    }
-
-    /// Keys of one account in key id order, from `after` (exclusive). KMIP objects and the copies of other
-    /// regions' protected keys are left out.
-    pub fn keys_of(
-        &self,
-        account: AccountId,
-        after: Option<crate::vocabulary::KeyId>,
-    ) -> impl Iterator<Item = &Arc<Key>> {
-        use std::ops::Bound;
-        let first = crate::vocabulary::KeyId::uuid([0; 16]);
-        let from = match after {
-            Some(key_id) => Bound::Excluded(KeyName { account, key_id }),
-            None => Bound::Included(KeyName {
-                account,
-                key_id: first,
-            }),
-        };
-        self.keys
-            .range((from, Bound::Unbounded))
-            .map(|(_, key)| key)
-            .take_while(move |k| k.name.account == account)
-            .filter(|key| key.kmip.is_none() && !self.is_partner_copy(key))
     }
 
     /// Finds a key by id in any account. This takes one lookup per account that has keys.
@@ -152,18 +131,12 @@ impl State {
         self.aliases.get(&(account, alias.clone()))
     }
 
-    /// The aliases of all accounts.
-    pub fn aliases(&self) -> impl Iterator<Item = &Arc<Alias>> {
-        self.aliases.values()
-    }
-
     /// Aliases of one account in name order, from `after` (exclusive).
     pub fn aliases_of(
         &self,
         account: AccountId,
         after: Option<&AliasName>,
     ) -> impl Iterator<Item = &Arc<Alias>> {
-        use std::ops::Bound;
         let from = match after {
             Some(alias) => Bound::Excluded((account, alias.clone())),
             None => Bound::Included((account, AliasName::lower_bound())),
@@ -213,7 +186,6 @@ impl State {
         peer: &RegionName,
         after: Option<RecordId>,
     ) -> impl Iterator<Item = &Arc<OutboxRow>> {
-        use std::ops::Bound;
         let wanted = peer.clone();
         let first = RecordId::Key(KeyName {
             account: AccountId::FIRST,
@@ -265,6 +237,11 @@ impl State {
         self.accounts.values()
     }
 
+    /// The accounts of [`State::accounts`] that follow `after`.
+    pub fn accounts_after(&self, after: Option<AccountId>) -> impl Iterator<Item = &Arc<Account>> {
+        super::rows_after(&self.accounts, after)
+    }
+
     /// The number of accounts, excluding deleted ones.
     pub fn account_count(&self) -> u64 {
         self.derived.live_accounts
@@ -278,6 +255,37 @@ impl State {
     /// All access keys, by id, deleted ones included.
     pub fn access_keys(&self) -> impl ExactSizeIterator<Item = &Arc<AccessKey>> {
         self.access_keys.values()
+    }
+
+    /// The access keys of [`State::access_keys`] that follow `after`.
+    pub fn access_keys_after(&self, after: Option<AccessKeyId>) -> impl Iterator<Item = &Arc<AccessKey>> {
+        super::rows_after(&self.access_keys, after)
+    }
+
+    /// An account's access keys by id from `after` (exclusive), including deleted ones.
+    pub fn access_keys_of(
+        &self,
+        account: AccountId,
+        after: Option<AccessKeyId>,
+    ) -> impl Iterator<Item = &Arc<AccessKey>> {
+        // No access key has the first id.
+        let start = Bound::Excluded((account, after.unwrap_or(AccessKeyId::FIRST)));
+        (self
+            .derived
+            .access_keys_by_account
+            .range((start, Bound::Unbounded)))
+        .take_while(move |(owner, _)| *owner == account)
+        .filter_map(|(_, id)| self.access_keys.get(id))
+    }
+
+    /// Each kind of identity, the number of its rows, and the most that the region can ever have. A deleted identity
+    /// keeps its row, so that no other region can bring it back.
+    pub fn identity_rows(&self) -> [(&'static str, usize, usize); 3] {
+        [
+            ("accounts", self.accounts.len(), ACCOUNT_ROWS_MAX),
+            ("access_keys", self.access_keys.len(), ACCESS_KEY_ROWS_MAX),
+            ("iam_resources", self.iam_row_count(), IAM_ROWS_MAX),
+        ]
     }
 
     /// The number of access keys, excluding deleted ones.

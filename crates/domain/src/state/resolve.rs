@@ -19,6 +19,15 @@ pub struct Resolved {
 }
 
 impl Resolved {
+    /// Applies [`Key::for_scan`].
+    #[must_use]
+    pub fn for_scan(self) -> Self {
+        Self {
+            key: self.key.for_scan(),
+            ..self
+        }
+    }
+
     /// The key's name.
     pub fn name(&self) -> KeyName {
         self.key.name
@@ -191,4 +200,18 @@ impl State {
 
 fn not_bootstrapped() -> KmsError {
     KmsError::Bootstrap("the region is not bootstrapped".into())
+}
+
+impl Key {
+    /// Returns an equal row for use in a scan. A parsed policy takes several times the memory of a key, and a scan
+    /// would otherwise leave one behind for every key.
+    pub fn for_scan(self: &Arc<Self>) -> Arc<Self> {
+        match self.policy.disposable_copy() {
+            Some(policy) => Arc::new(Self {
+                policy,
+                ..Self::clone(self)
+            }),
+            None => Arc::clone(self),
+        }
+    }
 }

@@ -145,7 +145,13 @@ fn iam_references_never_dangle() {
         assert_eq!(absent.exception(), "NotFoundException");
         let other = put(&mut region, &other).expect("created");
         alice = put(&mut region, &named(&alice, true)).expect("reference added");
-        assert_eq!(region.state.iam_referring_to(other.id).count(), 1);
+        assert_eq!(
+            region
+                .state
+                .iam_referring_to(other.id, other.account, None)
+                .count(),
+            1
+        );
         let used = put(&mut region, &other.ended()).expect_err("refused");
         assert_eq!(used.exception(), "ConflictException");
         alice = put(&mut region, &named(&alice, false)).expect("reference removed");

@@ -65,3 +65,27 @@ fn shared_policy_changes_for_one_key_and_is_freed_with_the_last() {
     region.run(put(2)).expect("done");
     assert_eq!(region.state.derived.keys_per_policy.len(), 1);
 }
+
+#[test]
+fn scan_keeps_only_policies_that_are_parsed_or_widely_shared() {
+    let is_copied = |region: &TestRegion, number| {
+        let key = region.state.key(&key_name(number)).expect("a key");
+        let scanned = key.for_scan();
+        assert_eq!(scanned, *key);
+        !scanned.policy.is_shared_with(&key.policy)
+    };
+    let mut region = TestRegion::new();
+    region.create(0);
+    region.create_with(1, |command| command.policy = POLICY.replace("kms:*", "kms:Get*"));
+    region.create_with(2, |command| command.policy = POLICY.to_owned());
+    assert_eq!(
+        [0, 1, 2].map(|number| is_copied(&region, number)),
+        [false, true, true]
+    );
+
+    assert!(policy(&region.state, 1).document(kms_policy::Kind::Key).is_some());
+    for number in 3..40 {
+        region.create_with(number, |command| command.policy = POLICY.to_owned());
+    }
+    assert_eq!([1, 2].map(|number| is_copied(&region, number)), [false, false]);
+}

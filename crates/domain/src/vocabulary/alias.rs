@@ -5,6 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+const RESERVED_PREFIX: &str = "alias/aws/";
+
 /// An alias with its prefix, such as `alias/payroll`: at most 256 characters, after `alias/` at least one of
 /// `a-z`, `A-Z`, `0-9`, `/`, `_`, `-`. Names under `alias/aws/` belong to services; see
 /// [`AliasName::is_reserved`].
@@ -22,9 +24,14 @@ impl AliasName {
         Self("alias/".into())
     }
 
+    /// A range bound that sorts directly before the [reserved](Self::is_reserved) aliases.
+    pub(crate) fn first_reserved() -> Self {
+        Self(RESERVED_PREFIX.into())
+    }
+
     /// Whether the name begins with `alias/aws/`, which is reserved for service keys.
     pub fn is_reserved(&self) -> bool {
-        self.0.starts_with("alias/aws/")
+        self.0.starts_with(RESERVED_PREFIX)
     }
 }
 

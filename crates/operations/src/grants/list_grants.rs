@@ -1,7 +1,7 @@
 //! The ListGrants operation.
 
 use super::format::entry;
-use kms_domain::model::grant::Grant;
+use itertools::Either;
 use kms_domain::vocabulary::GrantId;
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
@@ -9,7 +9,6 @@ use kms_service::authorization::region_of;
 use kms_service::page::Listing;
 use kms_service::validation::{KeyForms, reject_service_member};
 use kms_service::{Call, Service};
-use std::sync::Arc;
 
 /// Lists the grants on a key, optionally filtered by grantee or grant id.
 pub(crate) async fn list_grants(
@@ -29,17 +28,16 @@ pub(crate) async fn list_grants(
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let (state, name) = (key.state(), key.name());
             let region = region_of(state)?;
-            let is_wanted = |grant: &&Arc<Grant>| {
-                let grantee = request.grantee_principal.as_ref();
-                let is_theirs =
-                    grantee.is_none_or(|arn| entry(state, region, grant).grantee_principal == *arn);
-                wanted.is_none_or(|id| grant.id == id)
-                    && after.is_none_or(|after| grant.id > after)
-                    && is_theirs
+            let grants = match wanted {
+                Some(id) => Either::Left(state.grant(&name, &id).filter(|_| Some(id) > after).into_iter()),
+                None => Either::Right(state.grants_after(name, after)),
             };
+            let grantee = request.grantee_principal.as_ref();
             let page = service.page(
                 &listing,
-                state.grants_on(name).filter(is_wanted),
+                grants.filter(|grant| {
+                    grantee.is_none_or(|arn| entry(state, region, grant).grantee_principal == *arn)
+                }),
                 |grant| grant.id.to_string(),
                 |grant| entry(state, region, grant),
             )?;

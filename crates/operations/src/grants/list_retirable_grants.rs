@@ -2,7 +2,9 @@
 
 use super::format::entry;
 use kms_authz::key_policy::{find_principal, stored_session_arn};
-use kms_domain::model::grant::Grant;
+use kms_domain::KmsError;
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::GrantId;
 use kms_platform::errors::OperationError;
 use kms_policy::SessionArn;
 use kms_proto::kms::v1;
@@ -10,7 +12,6 @@ use kms_service::authorization::region_of;
 use kms_service::page::Listing;
 use kms_service::validation::{reject_service_member, text_within};
 use kms_service::{Call, Service};
-use std::sync::Arc;
 
 /// Lists the grants with a given retiring principal, on keys of any account. The principal must belong to
 /// the caller's account.
@@ -27,6 +28,9 @@ pub(crate) async fn list_retirable_grants(
     text_within("retiringPrincipal", arn, 1, 256)?;
     let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
     let after: Option<String> = service.position(&listing, request.marker.as_deref())?;
+    let after = after
+        .map(|position| key_and_id(&position).ok_or(KmsError::InvalidMarker))
+        .transpose()?;
     service
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
@@ -42,13 +46,10 @@ pub(crate) async fn list_retirable_grants(
                 .or(account)
                 .or(session)
                 .unwrap_or_default();
-            let position_of = |grant: &&Arc<Grant>| format!("{}/{}", grant.key, grant.id);
             let page = service.page(
                 &listing,
-                state
-                    .grants_retirable_by(&named)
-                    .filter(|grant| after.as_ref().is_none_or(|after| position_of(grant) > *after)),
-                position_of,
+                state.grants_retirable_by(&named, after),
+                |grant| format!("{}/{}", grant.key, grant.id),
                 |grant| entry(state, region, grant),
             )?;
             Ok(v1::ListGrantsResponse {
@@ -58,4 +59,9 @@ pub(crate) async fn list_retirable_grants(
             })
         })
         .await
+}
+
+fn key_and_id(position: &str) -> Option<(KeyName, GrantId)> {
+    let (key, id) = position.rsplit_once('/')?;
+    Some((key.parse().ok()?, id.parse().ok()?))
 }

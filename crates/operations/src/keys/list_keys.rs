@@ -4,6 +4,7 @@ mod query;
 mod search;
 mod visible;
 
+use kms_domain::state::Direction;
 use kms_domain::vocabulary::{KeyArn, KeyId};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
@@ -38,13 +39,15 @@ pub(crate) async fn list_keys(
             let region = region_of(state)?;
             let page = service.page(
                 &listing,
-                state.keys_of(account, after).filter(|_| own_keys),
-                |key| key.name.key_id.to_string(),
-                |key| {
+                state
+                    .key_ids_of(account, after, Direction::Ascending)
+                    .take_while(|_| own_keys),
+                KeyId::to_string,
+                |key_id| {
                     let arn = KeyArn {
                         region: region.clone(),
                         account,
-                        key_id: key.name.key_id,
+                        key_id,
                     };
                     v1::KeyListEntry {
                         key_id: arn.key_id.to_string(),

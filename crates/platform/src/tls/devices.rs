@@ -33,7 +33,7 @@ impl Devices {
     fn is_empty(&self) -> bool {
         self.0
             .get()
-            .is_none_or(|views| views.borrow().state.kmip_devices(None).next().is_none())
+            .is_none_or(|views| views.borrow().state.kmip_devices_from([0; 32]).next().is_none())
     }
 }
 

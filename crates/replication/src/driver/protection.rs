@@ -1,7 +1,7 @@
 //! The leader's task for protected accounts. It converts their existing keys, and releases copies that are no longer wanted.
 
-use super::Shared;
 use super::council::propose;
+use super::{Shared, idle_scan_interval};
 use kms_domain::feature_level::PROTECTION_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::ProtectKeys;
@@ -9,9 +9,6 @@ use kms_domain::{Command, State};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-
-/// How often the keys are scanned although no setting has changed, for example to find those that have failed back.
-const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The task pauses while a reachable partner has this many records to accept, so that callers' changes do not queue
 /// behind a conversion.
@@ -37,7 +34,8 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
             may_convert,
             state.newest_resolution().map(|newest| newest.number),
         ));
-        if settled == inputs && scanned_at.elapsed() < SCAN_INTERVAL {
+        // The keys are also scanned although no setting has changed, for example to find those that have failed back.
+        if settled == inputs && scanned_at.elapsed() < idle_scan_interval(&state) {
             continue;
         }
         let scan = move || -> Vec<_> {

@@ -18,16 +18,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::fence::lift_fence;
 use crate::driver::council::propose;
-use crate::driver::{HeartbeatResponse, Shared};
+use crate::driver::{HeartbeatResponse, Shared, idle_scan_interval};
 
 /// How often the leader checks for failover work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often all keys and identities are scanned while a lost region has not returned.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How often they are scanned otherwise, for example to find identities that a returned region reported late.
-const IDLE_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs the failover work while this node leads, until cancelled.
 pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: CancellationToken) {
@@ -50,7 +47,12 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         // Scan the keys after each new resolution, and periodically.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let waits = state.losses().any(|loss| loss.is_lost);
-        let interval = if waits { SCAN_INTERVAL } else { IDLE_SCAN_INTERVAL };
+        // A region that has returned can report identities late.
+        let interval = if waits {
+            SCAN_INTERVAL
+        } else {
+            idle_scan_interval(&state)
+        };
         let due =
             keys_scanned.is_none_or(|(seen, at): (u64, Instant)| seen != newest || at.elapsed() >= interval);
         if due {

@@ -25,6 +25,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The bucket bounds of latency histograms, in seconds. They range from a cached read to the longest call.
@@ -74,6 +75,7 @@ kms_hsm_keys_near_limit HSM keys that have used half of their 2^32 encryptions, 
 kms_hsm_up 1 if the node has the HSM in service, 0 if not, and NaN after its key store was disconnected.
 kms_hsm_worker_starts_total Worker processes that the node has started for an HSM.
 kms_http_refused_total Requests of AWS clients that were rejected before reaching an operation, by reason.
+kms_identity_rows_used_ratio The share of its lifetime limit that a kind of identity has used, including deleted ones.
 kms_image_rebuilds_total Starts at which the state image was rebuilt from the snapshot and the log.
 kms_key_stores_unavailable Custom key stores with keys that have failed, or that the node cannot use.
 kms_key_usages_dropped_total Key uses that were dropped, and that GetKeyLastUsage will not report.
@@ -189,6 +191,8 @@ impl From<&Running> for MetricSources {
 struct Scrape {
     recorder: PrometheusHandle,
     node: Arc<MetricSources>,
+    /// Scrapes need no credentials, so they run one at a time.
+    turn: Arc<Mutex<()>>,
 }
 
 /// Installs the global recorder. Call this first: metrics that are recorded earlier are lost.
@@ -226,28 +230,28 @@ pub(super) async fn serve(
     let app = Router::new().route("/metrics", get(scrape)).with_state(Scrape {
         recorder,
         node: Arc::new(node),
+        turn: Arc::default(),
     });
     let never = CancellationToken::new();
     tokio::spawn(plain_http::listen("metrics", config.metrics.listen, app, &config.limits, never).await?);
     Ok(())
 }
 
+/// Renders the page away from the threads that serve calls.
 async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
-    read_gauges(&scrape.node);
-    let (view, now) = (scrape.node.raft.view(), scrape.node.clock.now());
-    let scan = move || {
+    let _turn = scrape.turn.lock().await;
+    let page = tokio::task::block_in_place(|| {
+        read_gauges(&scrape.node);
+        let (view, now) = (scrape.node.raft.view(), scrape.node.clock.now());
         read_outbox(&view.state, now);
         gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
-    };
-    if let Err(error) = tokio::task::spawn_blocking(scan).await {
-        tracing::warn!(%error, "cannot read the replication metrics");
-    }
-    counter!("kms_log_lines_lost_total").absolute(logging::lines_lost());
-    if let Err(error) = read_process() {
-        tracing::warn!(%error, "cannot read the process metrics");
-    }
-    let headers = [(CONTENT_TYPE, "text/plain; version=0.0.4")];
-    (headers, scrape.recorder.render())
+        counter!("kms_log_lines_lost_total").absolute(logging::lines_lost());
+        if let Err(error) = read_process() {
+            tracing::warn!(%error, "cannot read the process metrics");
+        }
+        scrape.recorder.render()
+    });
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4")], page)
 }
 
 fn read_gauges(node: &MetricSources) {
@@ -279,6 +283,10 @@ fn read_gauges(node: &MetricSources) {
     gauge!("kms_raft_members").set(number(status.members.len() as u64));
     gauge!("kms_snapshot_bytes").set(number(status.snapshot_bytes));
     gauge!("kms_keys").set(number(view.state.key_count() as u64));
+    for (kind, rows, rows_max) in view.state.identity_rows() {
+        gauge!("kms_identity_rows_used_ratio", "kind" => kind)
+            .set(number(rows as u64) / number(rows_max as u64));
+    }
     gauge!("kms_keys_without_primary").set(number(view.state.orphans().count() as u64));
     gauge!("kms_undone_changes").set(number(view.state.rolled_back_changes().count() as u64));
     gauge!("kms_outbox_rows").set(number(view.state.outbox_len() as u64));

@@ -75,7 +75,11 @@ impl Journal {
     /// Returns the image of `disk` without reading it. Read it, or wipe it, before appending to it.
     pub(super) fn new(disk: &DataFolder, options: &ImageOptions) -> Self {
         Self {
-            tree: Tree::new(disk.image_folder(), options.cache_bytes),
+            tree: Tree::new(
+                disk.image_folder(),
+                options.cache_bytes,
+                Arc::clone(&disk.image_bytes),
+            ),
             cipher: disk.cipher(),
             surplus_bytes: options.surplus_bytes,
             chunks: 0,
@@ -170,7 +174,7 @@ impl Journal {
     /// Returns whether so much of the image is obsolete that it should be rebuilt.
     pub(super) fn is_wasteful(&self) -> bool {
         self.stored_bytes > self.live_bytes * STORED_PER_LIVE_BYTE_MAX + self.surplus_bytes
-            || self.tree.disk_bytes() > self.stored_bytes * DISK_PER_STORED_BYTE_MAX + self.surplus_bytes
+            || self.tree.measure() > self.stored_bytes * DISK_PER_STORED_BYTE_MAX + self.surplus_bytes
     }
 
     /// Frees the memory that reading or writing has used.

@@ -5,6 +5,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,6 +28,8 @@ const DISK_BYTES_PER_CACHED_BYTE: u64 = 32;
 pub(super) struct Tree {
     folder: PathBuf,
     cache_bytes: u64,
+    /// Receives each measurement of the disk space, so that status need not list the files.
+    measured_bytes: Arc<AtomicU64>,
     database: Option<sled::Db>,
     /// The bytes that may still be read or written before the database is closed.
     bytes_until_close: u64,
@@ -40,10 +44,11 @@ fn catch_sled_panic<T>(what: &str, work: impl FnOnce() -> sled::Result<T>) -> Re
 }
 
 impl Tree {
-    pub(super) fn new(folder: PathBuf, cache_bytes: u64) -> Self {
+    pub(super) fn new(folder: PathBuf, cache_bytes: u64, measured_bytes: Arc<AtomicU64>) -> Self {
         Self {
             folder,
             cache_bytes,
+            measured_bytes,
             database: None,
             bytes_until_close: 0,
         }
@@ -69,16 +74,19 @@ impl Tree {
         let Some(database) = self.database.take() else {
             return Ok(());
         };
-        catch_sled_panic("close", || {
+        let closed = catch_sled_panic("close", || {
             drop(database);
             Ok(())
-        })
+        });
+        self.measure();
+        closed
     }
 
     /// Closes and deletes the database.
     pub(super) fn wipe(&mut self) -> Result<(), String> {
         // A database that fails to close is deleted all the same.
         let _ = self.close();
+        self.measured_bytes.store(0, Ordering::Relaxed);
         let cannot = |error| format!("cannot delete {}: {error}", self.folder.display());
         match fs::symlink_metadata(&self.folder) {
             Ok(found) if found.is_dir() => fs::remove_dir_all(&self.folder).map_err(cannot),
@@ -88,15 +96,17 @@ impl Tree {
     }
 
     /// Returns the disk space that the database occupies, in bytes.
-    pub(super) fn disk_bytes(&self) -> u64 {
-        folder_bytes(&self.folder)
+    pub(super) fn measure(&self) -> u64 {
+        let bytes = folder_bytes(&self.folder);
+        self.measured_bytes.store(bytes, Ordering::Relaxed);
+        bytes
     }
 
     fn database(&mut self) -> Result<&sled::Db, String> {
         let database = match self.database.take() {
             Some(database) => database,
             None => {
-                let share = self.disk_bytes() / DISK_BYTES_PER_CACHED_BYTE;
+                let share = self.measure() / DISK_BYTES_PER_CACHED_BYTE;
                 self.bytes_until_close = self.cache_bytes.max(share);
                 self.open()?
             }

@@ -95,6 +95,10 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsLogStalled", "kms_raft_stalled 1\n"),
     ("KmsLogTimeStopped", "kms_log_time_offset_seconds -7200\n"),
     ("KmsRevocationsUnchecked", "kms_partners_unchecked 1\n"),
+    (
+        "KmsIdentityLimitNear",
+        "kms_identity_rows_used_ratio{kind=\"access_keys\"} 0.8\n",
+    ),
     ("KmsMigrationImpaired", "kms_migration_impaired 1\n"),
     ("KmsProtectionIncomplete", "kms_protection_incomplete 1\n"),
     ("KmsStandInIncomplete", "kms_stand_in_incomplete 1\n"),

@@ -5,6 +5,7 @@ use super::causes::{Cause, CauseTable};
 use super::conditions::Inputs;
 use crate::convert::time;
 use crate::identities::parse_field;
+use itertools::Itertools;
 use kms_authz::key_policy::default_policy;
 use kms_authz::{Action, Caller, Context, Issuer, Reason, Request, Resource, Session, evaluate};
 use kms_domain::key_states::check_state;
@@ -19,7 +20,7 @@ use kms_policy::Layer;
 use kms_proto::admin::v1;
 use kms_service::stand_in::check_shared;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 const SESSION_NAME: &str = "readiness";
 
@@ -106,7 +107,7 @@ impl<'s> Outage<'s> {
                 .resolve_for(key.account, &reference, self.is_stand_in().then_some(&self.lost))
                 .ok()?;
             let is_served = !self.is_stand_in() || check_shared(self.state, &resolved, &self.lost).is_ok();
-            (is_served && resolved.name() == key).then_some(resolved)
+            (is_served && resolved.name() == key).then(|| resolved.for_scan())
         };
         let Some(resolved) = find(KeyReference::KeyId(key.key_id)) else {
             return Err(None);
@@ -300,9 +301,24 @@ impl<'s> Outage<'s> {
 
 /// The actions that a stand-in serves on a key of this type.
 pub(super) fn actions_of(key: &Key) -> Vec<Action> {
+    actions_for(key.usage, key.spec.is_asymmetric())
+}
+
+/// The names of the actions that a stand-in serves on any type of key.
+pub(super) static SERVED_ACTIONS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let actions =
+        (KeyUsage::ALL.iter()).flat_map(|usage| [actions_for(*usage, false), actions_for(*usage, true)]);
+    actions
+        .flatten()
+        .map(|action| action.to_string())
+        .unique()
+        .collect()
+});
+
+fn actions_for(usage: KeyUsage, is_asymmetric: bool) -> Vec<Action> {
     use Operation as O;
-    let mut operations = match key.usage {
-        KeyUsage::EncryptDecrypt if key.spec.is_asymmetric() => vec![O::Encrypt, O::Decrypt],
+    let mut operations = match usage {
+        KeyUsage::EncryptDecrypt if is_asymmetric => vec![O::Encrypt, O::Decrypt],
         KeyUsage::EncryptDecrypt => vec![
             O::Encrypt,
             O::Decrypt,
@@ -317,11 +333,11 @@ pub(super) fn actions_of(key: &Key) -> Vec<Action> {
         KeyUsage::EncapsulateDecapsulate => vec![O::Encapsulate, O::Decapsulate],
     };
     operations.push(O::DescribeKey);
-    if key.spec.is_asymmetric() {
+    if is_asymmetric {
         operations.push(O::GetPublicKey);
     }
     let mut actions: Vec<Action> = operations.into_iter().map(Action::Kms).collect();
-    if key.usage == KeyUsage::EncryptDecrypt {
+    if usage == KeyUsage::EncryptDecrypt {
         actions.extend([Action::ReEncryptFrom, Action::ReEncryptTo]);
     }
     actions

@@ -1,30 +1,26 @@
 //! Lists the samples that exercise this region's keys, aliases, grants and policies.
 
+use super::callers::Callers;
 use super::conditions::{self, Conditions};
 use super::evaluation::{Actor, actions_of};
 use super::policies::IamPolicy;
 use super::{Outage, PAGE_SAMPLES_MAX};
 use kms_authz::{Reason, has_copy_in, reads_condition_key};
 use kms_domain::KmsError;
-use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::key::{Key, KeyName};
-use kms_domain::vocabulary::IamKind;
 use kms_platform::errors::OperationError;
-use kms_policy::{Kind, PrincipalName};
+use kms_policy::Kind;
 use kms_proto::admin::v1::AccessSample;
 use prost::Message;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::iter::once;
 use std::time::{Duration, Instant};
 
 /// A page ends after the sample that reaches this size, half of the smallest `limits.request_bytes_max`.
 const PAGE_BYTES_MAX: usize = 32 * 1024;
 
-/// A page ends after this time, even if it is empty.
-const PAGE_DURATION_MAX: Duration = Duration::from_millis(500);
-
-/// The ids of active access keys and of roles, by account.
-type Callers = BTreeMap<String, Vec<String>>;
+/// A page ends after this time, even if it is empty, because other scans wait for it.
+const PAGE_DURATION_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Page {
@@ -62,7 +58,7 @@ impl Outage<'_> {
                 covered: 0,
             },
         };
-        let callers = self.callers();
+        let mut callers = Callers::new(self.state);
         let deadline = Instant::now() + PAGE_DURATION_MAX;
         let mut page = Page::default();
         let mut bytes = 0;
@@ -71,8 +67,15 @@ impl Outage<'_> {
             .keys_from(start.key)
             .filter(|key| key.owner().is_none_or(|owner| *owner == self.lost))
         {
+            // A key that only one region can use needs no callers, because it fails for everyone.
+            let usable = self
+                .resolve(key.name, None)
+                .ok()
+                .filter(|_| has_copy_in(key, self.other_region()));
+            let key = usable.as_ref().map_or(key, |usable| &usable.key);
+            let candidates = usable.iter().flat_map(|_| callers.of_key(key));
             // The empty caller stands for the samples of the key itself.
-            for caller in once("").chain(self.callers_of(key, &callers)) {
+            for caller in once("").chain(candidates) {
                 if key.name == start.key && caller < start.caller {
                     continue;
                 }
@@ -104,60 +107,6 @@ impl Outage<'_> {
             }
         }
         Ok(page)
-    }
-
-    fn callers(&self) -> Callers {
-        let mut callers = Callers::new();
-        for row in self
-            .state
-            .access_keys()
-            .filter(|row| row.status == AccessKeyStatus::Active)
-        {
-            let account = row.principal.account().to_string();
-            callers.entry(account).or_default().push(row.id.to_string());
-        }
-        for account in self.state.accounts() {
-            let roles = self
-                .state
-                .iam_of(account.id, IamKind::Role)
-                .filter(|role| !role.path.starts_with("/aws-service-role/"))
-                .map(|role| role.id.to_string());
-            callers.entry(account.id.to_string()).or_default().extend(roles);
-        }
-        callers
-    }
-
-    /// The callers in the key's account, and in the accounts that its policy and grants name. A key that only
-    /// one region can use has none, because it fails for everyone.
-    fn callers_of<'c>(&self, key: &Key, callers: &'c Callers) -> BTreeSet<&'c str> {
-        if !has_copy_in(key, self.other_region()) || self.resolve(key.name, None).is_err() {
-            return BTreeSet::new();
-        }
-        let mut accounts = BTreeSet::from([key.name.account.as_str()]);
-        for grant in self.state.grants_on(key.name) {
-            accounts.extend(grant.grantee.arn.split(':').nth(4));
-        }
-        let policy = key.policy.document(Kind::Key);
-        for name in policy.into_iter().flat_map(|policy| policy.principals()) {
-            match name {
-                PrincipalName::Account(account) => accounts.extend([account.as_str()]),
-                PrincipalName::Arn(arn) => accounts.extend(arn.split(':').nth(4)),
-                PrincipalName::Id(id) => {
-                    let row = id.parse().ok().and_then(|id| self.state.iam_resource(&id));
-                    accounts.extend(row.map(|row| row.account.as_str()));
-                }
-                PrincipalName::Anyone | PrincipalName::Service(_) => {
-                    accounts.extend(callers.keys().map(String::as_str));
-                }
-                PrincipalName::Federated(_) => {}
-            }
-        }
-        accounts
-            .into_iter()
-            .filter_map(|account| callers.get(account))
-            .flatten()
-            .map(String::as_str)
-            .collect()
     }
 
     /// The ways to name the key. `None` stands for its id.

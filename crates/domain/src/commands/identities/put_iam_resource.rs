@@ -69,7 +69,7 @@ fn check_unused(state: &State, requested: &IamResource) -> Result<(), KmsError> 
             "Cannot delete entity, must delete access keys first.".into(),
         ));
     }
-    if state.iam_referring_to(requested.id).next().is_some() {
+    if state.is_iam_referenced(requested.id) {
         let text = match requested.kind() {
             IamKind::Group => "Cannot delete entity, must remove users from group first.",
             _ => "Cannot delete a policy attached to entities.",

@@ -3,10 +3,12 @@
 use crate::State;
 use crate::limits::KMIP_EXCEPTIONS_MAX;
 use crate::model::key::{Key, KeyName};
+use crate::model::kmip::KmipObject;
 use crate::model::kmip_regions::{
     AccountScope, KmipCoverage, KmipRegion, KmipReservation, ReserveKmipChange,
 };
 use crate::vocabulary::{AccountId, Incarnation, KeyId, RegionName, Timestamp};
+use itertools::Itertools;
 use std::collections::BTreeSet;
 
 /// An object that a search has found.
@@ -127,6 +129,21 @@ impl State {
             .kmip
             .placements_in(scope)
             .any(|group| !self.are_too_few_kmip_copies(group.intended.iter()))
+    }
+
+    /// Returns objects that include all which are pending, lack a copy, or have fewer copies than others of their
+    /// scope. An object may repeat. A healthy region has almost none.
+    pub fn suspect_kmip_objects(&self) -> impl Iterator<Item = (&Key, &KmipObject)> {
+        let own = self.region().map(|own| &own.name);
+        let in_mixed_scopes = (self.derived.kmip.placements())
+            .filter(move |(_, group)| {
+                Some(&group.epoch.region) == own && self.are_too_few_kmip_copies(group.intended.iter())
+            })
+            .map(|(scope, _)| scope)
+            .dedup()
+            .filter(|scope| self.has_replicated_kmip_object(scope))
+            .flat_map(|scope| self.kmip_objects_in(scope.account, &scope.scope, None));
+        self.incomplete_kmip_objects().chain(in_mixed_scopes)
     }
 
     /// Returns the peers whose coverage applies to a scope, without the parts that concern other scopes.

@@ -1,16 +1,17 @@
 //! The filters and the order of a search.
 
-use super::visible::VisibleKey;
+use super::visible::{Viewer, VisibleKey};
 use kms_domain::KmsError;
 use kms_domain::key_states::KeyState;
 use kms_domain::limits::{TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX};
-use kms_domain::vocabulary::{KeySpec, KeyUsage};
+use kms_domain::state::Direction;
+use kms_domain::vocabulary::{KeyId, KeySpec, KeyUsage};
 use kms_proto::kms::v1;
 use kms_service::validation::{constraint, text_within};
 
 const TEXT_CHARS_MAX: usize = 256;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum SortBy {
     Alias,
     CreationDate,
@@ -42,7 +43,7 @@ pub(super) struct Query {
     tag_key: Option<String>,
     tag_value: Option<String>,
     sort_by: SortBy,
-    pub(super) is_descending: bool,
+    pub(super) direction: Direction,
 }
 
 impl Query {
@@ -84,11 +85,48 @@ impl Query {
             tag_value: search.tag_value,
             sort_by: choice("search.sortBy", search.sort_by, SortBy::ALL, SortBy::as_str)?
                 .unwrap_or(SortBy::Alias),
-            is_descending: search.descending.unwrap_or(false),
+            direction: match search.descending {
+                Some(true) => Direction::Descending,
+                _ => Direction::Ascending,
+            },
         })
     }
 
-    pub(super) fn matches(&self, key: &VisibleKey<'_>) -> bool {
+    /// Whether the keys are wanted in the order of their aliases, and at most the few service keys are left out. A page
+    /// then needs no scan.
+    pub(super) fn follows_alias_index(&self) -> bool {
+        let Self {
+            text: None,
+            state: None,
+            spec: None,
+            usage: None,
+            tag_key: None,
+            ..
+        } = self
+        else {
+            return false;
+        };
+        self.sort_by == SortBy::Alias && !self.wants_service_keys()
+    }
+
+    pub(super) fn wants_service_keys(&self) -> bool {
+        self.is_service_key == Some(true)
+    }
+
+    /// Counts the matches of a query that [follows the alias index](Self::follows_alias_index).
+    pub(super) fn count(&self, viewer: &Viewer<'_>) -> usize {
+        let service_keys = viewer.service_keys();
+        viewer
+            .key_count()
+            .saturating_sub(service_keys.filter(|key| !self.matches(key)).count())
+    }
+
+    pub(super) fn position_if_matching(&self, viewer: &Viewer<'_>, id: KeyId) -> Option<String> {
+        let key = viewer.key(id)?;
+        self.matches(&key).then(|| self.position(&key))
+    }
+
+    fn matches(&self, key: &VisibleKey<'_>) -> bool {
         self.is_service_key
             .is_none_or(|wanted| key.is_service_key() == wanted)
             && self.state.is_none_or(|wanted| key.state() == Some(wanted))
@@ -132,20 +170,30 @@ impl Query {
 
     /// Returns the name of the order. It starts every marker's position, which means nothing in another order.
     pub(super) fn order(&self) -> String {
-        let direction = if self.is_descending { '-' } else { '+' };
+        let direction = if self.direction == Direction::Descending {
+            '-'
+        } else {
+            '+'
+        };
         format!("{}{direction}", self.sort_by.as_str())
     }
 
     /// Returns a unique text by which the key sorts. Keys without a visible value come last in both directions.
-    pub(super) fn position(&self, key: &VisibleKey<'_>) -> String {
+    fn position(&self, key: &VisibleKey<'_>) -> String {
         let value = match self.sort_by {
             SortBy::Alias => key.aliases().first().map(|alias| alias.to_lowercase()),
             SortBy::CreationDate => key.described().map(|row| format!("{:020}", row.creation_date.0)),
             SortBy::KeySpec => key.described().map(|row| row.spec.to_string()),
             SortBy::KeyState => key.state().map(|state| state.as_str().to_owned()),
         };
-        let rank = u8::from(value.is_some() == self.is_descending);
+        let rank = u8::from(value.is_some() == (self.direction == Direction::Descending));
         format!("{rank}{} {}", value.unwrap_or_default(), key.id())
+    }
+
+    /// Splits a position into the value, which is empty if the key has none, and the key's id.
+    pub(super) fn value_and_id(position: &str) -> Option<(&str, KeyId)> {
+        let (value, id) = position.get(1..)?.rsplit_once(' ')?;
+        Some((value, id.parse().ok()?))
     }
 }
 

@@ -2,6 +2,8 @@
 
 use super::query::Query;
 use super::visible::Viewer;
+use itertools::Either;
+use kms_domain::state::Direction;
 use kms_domain::vocabulary::{KeyArn, KeyId};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
@@ -10,22 +12,13 @@ use kms_service::authorization::region_of;
 use kms_service::page::Listing;
 use kms_service::{Call, Service};
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
-use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 const PAGE_KEYS_MAX: u32 = 100;
 
-/// How long a search examines keys before it lets other tasks run.
-const TURN_DURATION: Duration = Duration::from_millis(1);
-
-/// Searches take turns, so that together they use at most one processor, and a long one blocks no short one.
-static TURN: Mutex<()> = Mutex::const_new(());
-
-/// A search first queues behind those of its account, so that one account cannot take most of the turns. Accounts
-/// share these queues by their hashes.
-static ACCOUNT_TURNS: [Mutex<()>; 64] = [const { Mutex::const_new(()) }; 64];
+/// How long a search examines keys before it lets other searches and listings run.
+const TURN_DURATION: Duration = Duration::from_millis(25);
 
 /// Returns one page of the matching keys. No key matches unless `own_keys` is true.
 pub(super) async fn search_keys(
@@ -60,14 +53,10 @@ pub(super) async fn search_keys(
         total: 0,
         nearest: BTreeMap::new(),
     };
-    if own_keys {
+    let is_indexed = own_keys && query.follows_alias_index();
+    if own_keys && !is_indexed {
         let allowed = service.read(call, |authorizer| authorizer.account()).await?;
-        scan.run(allowed.state(), call).await?;
-    }
-    let total = scan.total;
-    let mut found: Vec<(String, KeyId)> = scan.nearest.into_iter().collect();
-    if query.is_descending {
-        found.reverse();
+        scan.run(service, allowed.state(), call).await?;
     }
     // A scan can take longer than a decision stays valid, so the page is authorized again.
     service
@@ -75,11 +64,18 @@ pub(super) async fn search_keys(
             let allowed = authorizer.account()?;
             let region = region_of(allowed.state())?;
             let viewer = Viewer::new(allowed.state(), call);
+            let (found, total) = match is_indexed {
+                true => (
+                    Either::Left(indexed_matches(&query, &viewer, after)),
+                    query.count(&viewer),
+                ),
+                false => (Either::Right(scan.matches()), scan.total),
+            };
             let page = service.page(
                 &listing,
-                found.iter(),
+                found,
                 |(position, _)| format!("{order}{position}"),
-                |&(_, key_id)| {
+                |(_, key_id)| {
                     let arn = KeyArn {
                         region: region.clone(),
                         account,
@@ -96,35 +92,44 @@ pub(super) async fn search_keys(
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,
                 next_marker: page.next_marker,
-                total: Some(total),
+                total: Some(i32::try_from(total).unwrap_or(i32::MAX)),
                 aliases_hidden: Some(!viewer.sees_aliases()),
             })
         })
         .await
 }
 
-/// A pass over all keys of the caller's account.
+/// Returns the matches that follow `after` with their positions, for a query that
+/// [follows the alias index](Query::follows_alias_index).
+fn indexed_matches(
+    query: &Query,
+    viewer: &Viewer<'_>,
+    after: Option<&str>,
+) -> impl Iterator<Item = (String, KeyId)> {
+    viewer
+        .ids_by_alias(after.and_then(Query::value_and_id), query.direction)
+        .filter_map(move |id| Some((query.position_if_matching(viewer, id)?, id)))
+}
+
+/// A pass over all keys that could match.
 struct Scan<'a> {
     query: &'a Query,
     /// The position of the previous page's last key.
     after: Option<&'a str>,
     /// The last key of the previous turn.
     examined: Option<KeyId>,
-    total: i32,
+    total: usize,
     /// The matches that follow `after`, by position. One more than a page shows whether another page follows.
     nearest: BTreeMap<String, KeyId>,
 }
 
 impl Scan<'_> {
-    async fn run(&mut self, state: &State, call: &Call) -> Result<(), OperationError> {
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(call.account());
-        let account_turn = &ACCOUNT_TURNS[hash as usize % ACCOUNT_TURNS.len()];
+    async fn run(&mut self, service: &Service, state: &State, call: &Call) -> Result<(), OperationError> {
         while Instant::now() < call.deadline {
-            let turn = (account_turn.lock().await, TURN.lock().await);
-            if self.take_turn(state, call) {
+            if service.scan(call, || self.take_turn(state, call)).await? {
                 return Ok(());
             }
-            drop(turn);
+            // Without this, the task may never suspend, and so could not be cancelled.
             tokio::task::yield_now().await;
         }
         Err(OperationError::Timeout(
@@ -134,14 +139,17 @@ impl Scan<'_> {
 
     /// Examines keys for [`TURN_DURATION`], and returns whether the scan is complete.
     fn take_turn(&mut self, state: &State, call: &Call) -> bool {
-        let began = Instant::now();
+        let (began, examined) = (Instant::now(), self.examined);
         let viewer = Viewer::new(state, call);
-        for row in state.keys_of(call.account(), self.examined) {
-            let id = row.name.key_id;
-            if let Some(key) = viewer.key(id)
-                && self.query.matches(&key)
-            {
-                let position = self.query.position(&key);
+        let ids = match self.query.wants_service_keys() {
+            true => {
+                let all = state.service_key_ids_of(call.account()).into_iter();
+                Either::Left(all.filter(|id| Some(*id) > examined))
+            }
+            false => Either::Right(state.key_ids_of(call.account(), examined, Direction::Ascending)),
+        };
+        for id in ids {
+            if let Some(position) = self.query.position_if_matching(&viewer, id) {
                 self.record(position, id);
             }
             if began.elapsed() >= TURN_DURATION {
@@ -153,21 +161,27 @@ impl Scan<'_> {
     }
 
     fn record(&mut self, position: String, id: KeyId) {
-        self.total = self.total.saturating_add(1);
-        let follows = match self.after {
-            Some(after) if self.query.is_descending => position.as_str() < after,
-            Some(after) => position.as_str() > after,
-            None => true,
-        };
-        if follows {
+        let direction = self.query.direction;
+        self.total += 1;
+        if self
+            .after
+            .is_none_or(|after| direction.precedes(after, &position))
+        {
             self.nearest.insert(position, id);
         }
         if self.nearest.len() > PAGE_KEYS_MAX as usize + 1 {
-            if self.query.is_descending {
-                self.nearest.pop_first();
-            } else {
-                self.nearest.pop_last();
-            }
+            match direction {
+                Direction::Ascending => self.nearest.pop_last(),
+                Direction::Descending => self.nearest.pop_first(),
+            };
+        }
+    }
+
+    fn matches(&self) -> impl Iterator<Item = (String, KeyId)> {
+        let nearest = self.nearest.clone().into_iter();
+        match self.query.direction {
+            Direction::Ascending => Either::Left(nearest),
+            Direction::Descending => Either::Right(nearest.rev()),
         }
     }
 }

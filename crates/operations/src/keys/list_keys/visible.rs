@@ -4,7 +4,8 @@
 
 use kms_authz::{Request, Resource, Verdict, evaluate};
 use kms_domain::key_states::KeyState;
-use kms_domain::model::key::Key;
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::state::Direction;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_domain::{Operation, Resolved, State};
@@ -35,13 +36,47 @@ impl<'a> Viewer<'a> {
         self.sees_aliases
     }
 
+    pub(super) fn key_count(&self) -> usize {
+        self.state.listed_key_count_of(self.call.account())
+    }
+
+    /// The keys that a service manages, including those whose manager is hidden from the caller.
+    pub(super) fn service_keys(&self) -> impl Iterator<Item = VisibleKey<'_>> {
+        let ids = self.state.service_key_ids_of(self.call.account());
+        ids.into_iter().filter_map(|id| self.key(id))
+    }
+
+    /// The ids of the keys with a visible alias in the order of those, and then the other ids. The list starts after a
+    /// key with this alias in lower case, which is empty if it has none.
+    pub(super) fn ids_by_alias(
+        &self,
+        after: Option<(&str, KeyId)>,
+        direction: Direction,
+    ) -> impl Iterator<Item = KeyId> {
+        let (state, account, sees_aliases) = (self.state, self.call.account(), self.sees_aliases);
+        let after_unnamed = after.and_then(|(alias, id)| alias.is_empty().then_some(id));
+        let named = (state.key_ids_by_alias(account, after, direction))
+            .take_while(move |_| sees_aliases && after_unnamed.is_none());
+        let unnamed = state
+            .key_ids_of(account, after_unnamed, direction)
+            .filter(move |&key_id| {
+                !sees_aliases
+                    || state
+                        .aliases_of_key(&KeyName { account, key_id })
+                        .next()
+                        .is_none()
+            });
+        named.chain(unnamed)
+    }
+
     pub(super) fn key(&self, id: KeyId) -> Option<VisibleKey<'_>> {
         Some(VisibleKey {
             viewer: self,
             resolved: self
                 .state
                 .resolve(self.call.account(), &KeyReference::KeyId(id))
-                .ok()?,
+                .ok()?
+                .for_scan(),
             may_describe: OnceCell::new(),
         })
     }
