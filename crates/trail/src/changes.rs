@@ -124,7 +124,7 @@ fn copy_of(line: &[u8]) -> Option<Entry> {
 /// Searches a node's main trail, and then its chain of changes for older records.
 pub(crate) fn search(main: &Store, changes: Option<&Store>, query: &Query<'_>) -> io::Result<Vec<Line>> {
     let mut found = main.search(query)?;
-    let Some(changes) = changes.filter(|_| found.len() < query.limit) else {
+    let Some(changes) = changes.filter(|_| !query.is_filled_by(&found)) else {
         return Ok(found);
     };
     // A copy is dated when it was made, which is later than its original.
@@ -134,7 +134,7 @@ pub(crate) fn search(main: &Store, changes: Option<&Store>, query: &Query<'_>) -
         before: place_of(changes, found.last().map_or(query.before, |line| line.sequence))?,
         ..query.clone()
     };
-    while found.len() < query.limit {
+    while !query.is_filled_by(&found) {
         let lines = changes.search(&copies)?;
         let Some(oldest) = lines.last() else { break };
         copies.before = oldest.sequence;
@@ -163,6 +163,7 @@ fn newest_origin(changes: &Store, before: u64) -> io::Result<u64> {
         to_ms: u64::MAX,
         before,
         limit: 1,
+        bytes_max: usize::MAX,
     })?;
     Ok(newest.first().and_then(original).map_or(0, |line| line.sequence))
 }

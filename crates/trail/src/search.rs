@@ -23,6 +23,19 @@ pub struct Query<'a> {
     pub before: u64,
     /// The most lines to return.
     pub limit: usize,
+    /// The search also ends with the line that reaches this size.
+    pub bytes_max: usize,
+}
+
+impl Query<'_> {
+    /// Whether these lines reach one of the limits, so that further ones may match.
+    pub fn is_filled_by(&self, lines: &[Line]) -> bool {
+        self.is_filled(lines.len(), lines.iter().map(|line| line.text.len()).sum())
+    }
+
+    const fn is_filled(&self, lines: usize, bytes: usize) -> bool {
+        lines >= self.limit || bytes >= self.bytes_max
+    }
 }
 
 /// A line that matched a search.
@@ -76,6 +89,7 @@ impl Store {
             store: self,
             query,
             found: Vec::new(),
+            found_bytes: 0,
             read: None,
         };
         let (active, lines) = {
@@ -85,7 +99,7 @@ impl Store {
         search.check_lines(&active, &lines)?;
         let closed: Vec<_> = self.closed().values().rev().cloned().collect();
         for segment in closed {
-            if search.found.len() >= query.limit {
+            if query.is_filled(search.found.len(), search.found_bytes) {
                 break;
             }
             let is_within = segment.first < query.before
@@ -114,6 +128,7 @@ struct Search<'a> {
     store: &'a Store,
     query: &'a Query<'a>,
     found: Vec<Line>,
+    found_bytes: usize,
     /// The block that was read last.
     read: Option<(u64, usize, Lines)>,
 }
@@ -123,7 +138,7 @@ impl Search<'_> {
     fn check_lines(&mut self, index: &Index, lines: &[u32]) -> io::Result<()> {
         let query = self.query;
         for line in lines.iter().rev() {
-            if self.found.len() >= query.limit {
+            if query.is_filled(self.found.len(), self.found_bytes) {
                 break;
             }
             let block = index.block_of(*line).unwrap_or(0);
@@ -138,6 +153,7 @@ impl Search<'_> {
             };
             let is_within = (query.from_ms..=query.to_ms).contains(&link.ms) && link.sequence < query.before;
             if is_within && has_all(&text, &query.terms) {
+                self.found_bytes += text.len();
                 self.found.push(Line {
                     sequence: link.sequence,
                     ms: link.ms,

@@ -97,6 +97,7 @@ fn query<'a>(terms: &[Term<'a>]) -> Query<'a> {
         to_ms: u64::MAX,
         before: u64::MAX,
         limit: 1_000,
+        bytes_max: usize::MAX,
     }
 }
 

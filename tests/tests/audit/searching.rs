@@ -11,6 +11,8 @@ use kms_harness::programs::run_python;
 use kms_harness::summary::{figure, skipped};
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
+use kms_proto::admin::v1::{AuditFilter, SearchAuditTrailRequest};
+use kms_proto::kms::v1::PutKeyPolicyRequest;
 use serde_json::json;
 use std::fs;
 use std::time::Duration;
@@ -128,6 +130,55 @@ async fn alias_finds_the_events_of_its_key_or_an_error() -> anyhow::Result<()> {
         let found = client.lookup_events(&caller, &lookup).await?;
         assert_eq!(found["Events"].as_array().map(Vec::len), Some(events), "{found}");
     }
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_records_shorten_pages_without_gaps_or_disorder() -> anyhow::Result<()> {
+    const LARGE_RECORDS: usize = 80;
+    let cluster = TestCluster::start("large-records", &[REGION], 3).await?;
+    let nodes = cluster.nodes();
+    let (mut large, mut small) = (cluster.kms(&nodes[0])?, cluster.kms(&nodes[1])?);
+    let key_id = create_key(&mut large, false).await?;
+    let statement =
+        json!({"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"});
+    // Each of these characters takes two bytes in a record.
+    let padded = kms_harness::iam_calls::policy(&statement) + &"\n".repeat(30_000);
+    let put = |policy: &str| PutKeyPolicyRequest {
+        key_id: key_id.clone(),
+        policy: policy.to_owned(),
+        ..Default::default()
+    };
+    for _ in 0..LARGE_RECORDS {
+        large.put_key_policy(put(&padded)).await?;
+        small.put_key_policy(put(padded.trim_end())).await?;
+    }
+
+    let filter = AuditFilter {
+        event_name: Some("PutKeyPolicy".to_owned()),
+        ..Default::default()
+    };
+    let mut request = SearchAuditTrailRequest {
+        filter: Some(filter),
+        limit: Some(1_000),
+        marker: None,
+    };
+    let mut recorders = Vec::new();
+    loop {
+        // This client accepts 4 MiB, which is less than the records take.
+        let page = cluster
+            .admin(&nodes[2])?
+            .search_audit_trail(request.clone())
+            .await?
+            .into_inner();
+        recorders.extend(page.events.iter().map(|event| event.node_id));
+        request.marker = page.next_marker;
+        if request.marker.is_none() {
+            break;
+        }
+    }
+    assert_eq!(recorders, [nodes[1].id, nodes[0].id].repeat(LARGE_RECORDS));
     cluster.passed();
     Ok(())
 }

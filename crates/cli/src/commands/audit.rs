@@ -235,6 +235,7 @@ impl Search {
             to_ms: self.until.map_or(u64::MAX, archive::ms_of),
             before: u64::MAX,
             limit: self.limit as usize,
+            bytes_max: usize::MAX,
         };
         let source = self.archive.open(session)?;
         archive::search(&source, &self.signed_by, &query, format, self.lines).await

@@ -134,6 +134,7 @@ impl KeyEventRecorder {
             to_ms: u64::MAX,
             before: u64::MAX,
             limit: 1,
+            bytes_max: usize::MAX,
         };
         tokio::task::block_in_place(|| self.trail.search(&query)).is_ok_and(|found| !found.is_empty())
     }

@@ -13,6 +13,9 @@ use std::io;
 /// The most search rounds for one page. Later rounds refill the page after duplicates were dropped.
 const ROUNDS_MAX: usize = 4;
 
+/// Each node's part of a page ends with the record that reaches this size. Callers can cause records of over 100 KB.
+const NODE_BYTES_MAX: u32 = 2 << 20;
+
 /// The position at which a paginated search continues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Position {
@@ -88,6 +91,7 @@ impl Source {
             filter: Some(filter),
             before,
             limit,
+            bytes_max: Some(NODE_BYTES_MAX),
             former_node: (self.node != self.holder).then_some(self.node),
         };
         (self.holder, request)
@@ -154,11 +158,13 @@ impl Audit {
         let mut page = self.next_lines(filter, position, limit).await;
         for _ in 1..ROUNDS_MAX {
             let remaining = limit.saturating_sub(u32::try_from(page.events.len()).unwrap_or(limit));
+            let bytes: usize = page.events.iter().map(|(_, line)| line.text.len()).sum();
+            let has_room = remaining > 0 && bytes < NODE_BYTES_MAX as usize;
             // Stop if a node is unreachable: each further round would wait for it again.
             let Some(next) = page
                 .next
                 .as_ref()
-                .filter(|next| remaining > 0 && next.reported_unreachable.is_empty())
+                .filter(|next| has_room && next.reported_unreachable.is_empty())
             else {
                 break;
             };
@@ -271,16 +277,18 @@ impl Audit {
             silent: Vec::new(),
         };
         let mut next = position.clone();
-        let mut answered = Vec::new();
+        let (mut answered, mut last_lines) = (Vec::new(), Vec::new());
         for (source, answer) in answers {
             let node = source.node;
             match answer {
-                Ok(SearchResponse { lines, .. }) => {
+                Ok(SearchResponse { lines, is_full, .. }) => {
+                    let is_full = is_full || lines.len() >= limit as usize;
+                    last_lines.extend(lines.last().filter(|_| is_full).map(|line| (node, line.sequence)));
                     let behind_newest = lines
                         .first()
                         .map_or(0, |newest| newest.sequence.saturating_add(1));
                     next.cursors.insert(node, behind_newest);
-                    answered.push((source, lines.len()));
+                    answered.push((source, lines.len(), is_full));
                     page.events.extend(lines.into_iter().map(|line| (node, line)));
                 }
                 Err(problem) => {
@@ -291,19 +299,22 @@ impl Audit {
             }
         }
         page.events = newest_first(page.events);
-        page.events.truncate(limit as usize);
+        // A node with further lines may have one that is newer than those which follow its last.
+        let end = (page.events.iter()).position(|(node, line)| last_lines.contains(&(*node, line.sequence)));
+        page.events
+            .truncate(end.map_or(usize::MAX, |end| end + 1).min(limit as usize));
         for (node, line) in &page.events {
             let cursor = next.cursors.entry(*node).or_insert(line.sequence);
             *cursor = line.sequence.min(*cursor);
         }
-        let unfinished = answered.into_iter().filter_map(|(source, found)| {
+        let unfinished = answered.into_iter().filter_map(|(source, found, is_full)| {
             let taken = page
                 .events
                 .iter()
                 .filter(|(node, _)| *node == source.node)
                 .count();
             let before = *next.cursors.get(&source.node)?;
-            (found >= limit as usize || found > taken).then_some((source, before))
+            (is_full || found > taken).then_some((source, before))
         });
         let unfinished: Vec<(Source, u64)> = unfinished.collect();
         // Nodes of earlier releases ignore these criteria.
@@ -325,11 +336,13 @@ impl Audit {
             to_ms: ms_of(filter.to.as_ref()).unwrap_or(u64::MAX),
             before: request.before,
             limit: request.limit as usize,
+            bytes_max: request.bytes_max.map_or(usize::MAX, |bytes| bytes as usize),
         };
         let found = match request.former_node {
             Some(node) => self.former.search(node, &wanted)?,
             None => self.trail.search(&wanted)?,
         };
+        let is_full = wanted.is_filled_by(&found);
         let lines = found.into_iter().map(|line| TrailLine {
             sequence: line.sequence,
             ms: line.ms,
@@ -341,6 +354,7 @@ impl Audit {
             .filter(|trail| node_of(*trail) == *trail);
         Ok(SearchResponse {
             lines: lines.collect(),
+            is_full,
             former_nodes: former.map(|node| (node, self.former.last(node))).collect(),
         })
     }

@@ -20,8 +20,8 @@ pub struct Found {
     pub text: String,
 }
 
-/// Passes up to `query.limit` records to `on_found`, a few at a time and newest first. `query.before` is
-/// not used. Returns the problem of each object that was skipped because it is not intact.
+/// Passes up to `query.limit` records to `on_found`, a few at a time and newest first. `query.before` and
+/// `query.bytes_max` are not used. Returns the problem of each object that was skipped because it is not intact.
 ///
 /// # Errors
 /// Fails if the archive cannot be reached, or `on_found` fails.
