@@ -9,7 +9,12 @@ use std::net::TcpStream;
 
 /// Returns the body of a node's `/metrics` page.
 pub fn metrics(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", cluster.port(node, Endpoint::Metrics)))?;
+    metrics_at(cluster.port(node, Endpoint::Metrics))
+}
+
+/// Returns the body of the `/metrics` page at a loopback port.
+pub fn metrics_at(port: u16) -> anyhow::Result<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(CALL))?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
     let mut response = String::new();

@@ -4,12 +4,14 @@
 //! on the same machine. On a shared machine the ratios are meaningful even though the absolute numbers are
 //! not.
 
+pub mod against;
 pub mod audit;
 pub mod backup;
 pub mod ceilings;
 pub mod decisions;
 pub mod drain;
 pub mod echo;
+pub mod growth;
 mod grpc;
 pub mod hsm;
 pub mod http;
@@ -20,6 +22,7 @@ pub mod operations;
 pub mod partitions;
 pub mod profile;
 pub mod protection;
+pub mod readiness;
 pub mod recovery;
 pub mod report;
 pub mod rotation;
@@ -31,6 +34,7 @@ pub mod sizing;
 mod stalls;
 pub mod steady;
 pub mod storm;
+pub mod threads;
 pub mod timing;
 pub mod usage;
 pub mod vault;

@@ -13,13 +13,12 @@ use base64::engine::general_purpose::STANDARD;
 use kms_harness::aws_profiles::AwsCredentials;
 use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
 use kms_harness::http_callers::{Call, Callers, Signing, Target};
+use kms_harness::iam_calls::Iam;
 use kms_harness::load::each_of;
 use kms_harness::names::NodeName;
-use kms_proto::kms::v1::iam_client::IamClient;
-use kms_proto::kms::v1::{CreateGrantRequest, CreateKeyRequest, GrantConstraints, IamRequest};
+use kms_proto::kms::v1::{CreateGrantRequest, CreateKeyRequest, GrantConstraints};
 use serde_json::{Value, json};
 use std::time::Instant;
-use tonic::transport::Channel;
 
 /// An account with one user, and one key without a policy.
 const EMPTY_ACCOUNT: &str = "444455556666";
@@ -29,7 +28,7 @@ struct DecisionBench<'a> {
     node: &'a NodeName,
     settings: &'a Settings,
     callers: Callers,
-    iam: IamClient<Channel>,
+    iam: Iam,
 }
 
 /// Runs the authorization benchmarks against `node`, the region's leader.
@@ -46,10 +45,7 @@ pub async fn decisions(
         &cluster.client_ca(),
         b"http/1.1",
     )?;
-    let (callers, iam) = (
-        Callers::new(&target, CALLERS),
-        IamClient::new(cluster.caller_channel(node)?),
-    );
+    let (callers, iam) = (Callers::new(&target, CALLERS), Iam::connect(cluster, node)?);
     let part = DecisionBench {
         cluster,
         node,
@@ -82,7 +78,8 @@ pub async fn decisions(
 
     let (users, grants) = (5 * thousand, 50 * thousand);
     each_of(users - 3, |number| {
-        part.iam("CreateUser", &[("UserName", &format!("user-{number}"))])
+        part.iam
+            .call("CreateUser", &[("UserName", &format!("user-{number}"))])
     })
     .await?;
     let full = part.key(None).await?;
@@ -199,25 +196,9 @@ fn key_policy() -> String {
 }
 
 impl DecisionBench<'_> {
-    fn iam(
-        &self,
-        action: &str,
-        parameters: &[(&str, &str)],
-    ) -> impl Future<Output = anyhow::Result<Value>> + use<> {
-        let parameters = parameters
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let request = IamRequest {
-            action: action.to_owned(),
-            parameters: parameters.collect(),
-        };
-        let mut iam = self.iam.clone();
-        async move { Ok(serde_json::from_str(&iam.call(request).await?.into_inner().json)?) }
-    }
-
     async fn user(&self, name: &str) -> anyhow::Result<AwsCredentials> {
-        self.iam("CreateUser", &[("UserName", name)]).await?;
-        let created = self.iam("CreateAccessKey", &[("UserName", name)]).await?;
+        self.iam.call("CreateUser", &[("UserName", name)]).await?;
+        let created = self.iam.call("CreateAccessKey", &[("UserName", name)]).await?;
         let text = |member: &str| {
             created["AccessKey"][member]
                 .as_str()
@@ -243,13 +224,15 @@ impl DecisionBench<'_> {
                 {"Effect": "Deny", "Action": "kms:ScheduleKeyDeletion", "Resource": "*"},
             ]});
             let name = format!("policy-{number}");
-            self.iam(
-                "CreatePolicy",
-                &[("PolicyName", &name), ("PolicyDocument", &document.to_string())],
-            )
-            .await?;
+            self.iam
+                .call(
+                    "CreatePolicy",
+                    &[("PolicyName", &name), ("PolicyDocument", &document.to_string())],
+                )
+                .await?;
             let arn = format!("arn:aws:iam::{ACCOUNT}:policy/{name}");
-            self.iam("AttachUserPolicy", &[("UserName", user), ("PolicyArn", &arn)])
+            self.iam
+                .call("AttachUserPolicy", &[("UserName", user), ("PolicyArn", &arn)])
                 .await?;
         }
         Ok(())

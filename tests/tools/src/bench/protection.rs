@@ -98,7 +98,7 @@ pub async fn measure(
     Ok(figures)
 }
 
-async fn wait_for_copies(cluster: &Cluster, owner: &NodeName) -> anyhow::Result<()> {
+pub(super) async fn wait_for_copies(cluster: &Cluster, owner: &NodeName) -> anyhow::Result<()> {
     until("the copies", CONVERTED_WITHIN, || async {
         let gaps = status(cluster, owner)
             .await?

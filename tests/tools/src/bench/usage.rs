@@ -2,7 +2,10 @@
 
 use anyhow::Context;
 use kms_harness::wait::until;
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
 use std::fs::read_to_string;
+use std::path::Path;
 use std::time::Duration;
 
 /// The unit of the times in `/proc` (USER_HZ).
@@ -51,9 +54,15 @@ impl ProcessorTime {
 /// # Errors
 /// Fails if a process does not exist.
 pub fn total_seconds(pids: &[u32]) -> anyhow::Result<f64> {
-    pids.iter()
-        .map(|pid| ProcessorTime::of(*pid).map(|time| time.user_seconds + time.system_seconds))
-        .sum()
+    // This clock has a resolution of nanoseconds, whereas `/proc` counts ticks.
+    let seconds = |pid: u32| {
+        let clock = clock_getcpuclockid(Pid::from_raw(pid.cast_signed()));
+        let time = clock
+            .and_then(ClockId::now)
+            .with_context(|| format!("cannot read the processor time of {pid}"))?;
+        Ok(Duration::from(time).as_secs_f64())
+    };
+    pids.iter().copied().map(seconds).sum()
 }
 
 /// Returns the voluntary and involuntary context switches of a process, except those of threads that have
@@ -74,6 +83,24 @@ pub fn context_switches(pid: u32) -> anyhow::Result<u64> {
         }
     }
     Ok(switches)
+}
+
+/// Returns the name of each running thread of a process and its processor time in seconds.
+///
+/// # Errors
+/// Fails if the process does not exist.
+pub fn thread_seconds(pid: u32) -> anyhow::Result<Vec<(String, f64)>> {
+    let read = |folder: &Path| {
+        let statistics = read_to_string(folder.join("schedstat")).ok()?;
+        let nanoseconds: f64 = statistics.split(' ').next()?.parse().ok()?;
+        Some((
+            read_to_string(folder.join("comm")).ok()?.trim_end().to_owned(),
+            nanoseconds / 1e9,
+        ))
+    };
+    // A thread may exit after it was listed.
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
+    Ok(threads.filter_map(|thread| read(&thread.path())).collect())
 }
 
 /// Waits until the processes have been idle for the length of `window`.

@@ -16,8 +16,8 @@ use kms_test_tools::bench::run::{Settings, report, run};
 use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
-    audit, backup, decisions, drain, hsm, http, isolation, kmip, partitions, profile, protection, recovery,
-    rotation, runs, sizing, steady, timing, vault,
+    against, audit, backup, decisions, drain, growth, hsm, http, isolation, kmip, partitions, profile,
+    protection, readiness, recovery, rotation, runs, sizing, steady, threads, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -90,6 +90,17 @@ enum Part {
     Isolation,
     /// Measure the calls for each processor, and the latency, with a round trip of 1 ms between nodes.
     Sizing,
+    /// Compare listings, status and idleness with 30,000 keys and with 3,000, and measure Encrypt beside each listing.
+    Growth,
+    /// Compare `kmsctl disaster readiness` for 10,000 keys and 1,000 roles with that for a tenth of both.
+    Readiness,
+    /// Measure each thread's share of a saturating Encrypt load, and the ceilings that the audit trail's threads imply.
+    Threads,
+    /// Compare the rates of Encrypt and CreateKey with those of another server, built with the same profile.
+    Against {
+        /// The other `kmsd`.
+        kmsd: PathBuf,
+    },
     /// Measure the cost of the audit record for Encrypt.
     Audit,
     /// Measure the cost and the lag of continuous backup, and a replay of ten log entries for each of `--keys`.
@@ -296,6 +307,9 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         Some(Part::Backup) => Some(Box::pin(backup::measure(settings)).await?),
         Some(Part::Rehearsal) => Some(Box::pin(backup::checks::measure(settings)).await?),
         Some(Part::Kmip) => Some(Box::pin(kmip::measure(settings)).await?),
+        Some(Part::Growth) => Some(Box::pin(growth::measure(settings, &mut out)).await?),
+        Some(Part::Readiness) => Some(Box::pin(readiness::measure(settings)).await?),
+        Some(Part::Against { kmsd }) => Some(Box::pin(against::measure(kmsd, settings)).await?),
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
         Some(Part::Sizing) => Some(Box::pin(sizing::measure(settings)).await?),
         Some(Part::Partitions(options)) => {
@@ -320,7 +334,9 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     let (regions, nodes) = match arguments.part {
         Some(Part::Protection) => (&REGIONS[..2], 1),
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
-        Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Vault) => (&REGIONS[..1], 3),
+        Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Threads | Part::Vault) => {
+            (&REGIONS[..1], 3)
+        }
         _ => (&REGIONS[..], 3),
     };
     let http_tls = !matches!(arguments.part, Some(Part::Isolation | Part::Vault));
@@ -363,6 +379,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
             Some(Part::Isolation) => isolation::measure(&cluster, &leader, settings).await?,
             Some(Part::Protection) => protection::measure(&cluster, &leader, settings).await?,
             Some(Part::Rotation) => rotation::measure(&cluster, &leader, settings).await?,
+            Some(Part::Threads) => threads::measure(&cluster, &leader, settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;
                 drain::drain(&cluster, arguments.keys, settings.rest).await?
