@@ -15,16 +15,21 @@ jobs:
       long: true
 
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        include:
+          - { architecture: x86_64, runner: ubuntu-24.04 }
+          - { architecture: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: .ci/in-container scripts/release
+      - run: .ci/in-container scripts/release --registry "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       - uses: actions/upload-artifact@v7
         with:
-          name: release
+          name: release-${{ matrix.architecture }}
           path: target/artifacts
           if-no-files-found: error
 
@@ -38,10 +43,19 @@ jobs:
     steps:
       - uses: actions/download-artifact@v8
         with:
-          name: release
-      - run: sha256sum --check SHA256SUMS
+          pattern: release-*
+      # Every architecture has built the same chart, so the last one replaces the others.
+      - name: Combine the files of all architectures
+        run: |
+          mkdir files
+          for folder in release-*; do
+            (cd "$folder" && sha256sum --check SHA256SUMS && rm SHA256SUMS)
+            cp "$folder"/* files
+          done
+          (cd files && sha256sum -- *) > SHA256SUMS
+          mv SHA256SUMS files
       - name: Create a draft release
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "${GITHUB_REF_NAME#v}" --notes "" ./*
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "${GITHUB_REF_NAME#v}" --notes "" files/*
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

@@ -22,7 +22,7 @@ config: {}
 extraSecrets: []
 
 image:
-  # No registry has this image. Take it from a release or build it, and push it to yours.
+  # A release's chart names the published image. With the chart of a checkout, name that image or your own.
   repository: concord-kms
   # The default is the chart's appVersion. A digest may follow the tag: 0.5.0@sha256:...
   tag: ""

@@ -60,6 +60,7 @@ pub mod fault_proxy;
 pub mod faults;
 pub mod faulty_region;
 pub mod grpc_wire;
+pub mod guest;
 pub mod guide;
 pub mod health;
 pub mod hsm_region;

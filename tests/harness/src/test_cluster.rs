@@ -27,7 +27,7 @@ pub const NODES_AT_ONCE: u32 = 6;
 static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
 
 /// Waits until a cluster with `nodes` nodes may run.
-pub(crate) async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
+pub async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
     let nodes = u32::try_from(nodes)?.min(NODES_AT_ONCE);
     Ok(NODES.acquire_many(nodes).await?)
 }

@@ -1,9 +1,11 @@
 //! The Helm chart, operated as docs/operations/kubernetes.md describes.
 //!
-//! Helm, the API server and its controllers are real. A stand-in for the kubelet runs the pods as processes.
+//! Helm, the API server and its controllers are real. A stand-in for the kubelet runs the pods as processes, except
+//! in `machine`, which is far slower.
 
 mod api;
 mod kubelet;
+mod machine;
 mod pod;
 mod rendering;
 mod site;
@@ -34,7 +36,7 @@ async fn region_is_installed_upgraded_repaired_and_restored() -> anyhow::Result<
     )
     .await?;
     site.run_section("### 4. Wait for the bootstrap").await?;
-    let log = site.kubelet.log("kms-us-bootstrap")?;
+    let log = site.kubelet().log("kms-us-bootstrap")?;
     ensure!(
         log.contains("is bootstrapped\naccount 111122223333 is created"),
         "{log}"
@@ -135,7 +137,7 @@ async fn upgrade(site: &Site) -> anyhow::Result<()> {
     let before = site.pod_ids()?;
     site.refusal(&format!("{HELM_UPGRADE} --set config.limits.drain_ms=1"))
         .await?;
-    let log = site.kubelet.log("kms-us-upgrade-check")?;
+    let log = site.kubelet().log("kms-us-upgrade-check")?;
     ensure!(log.contains("unknown field `drain_ms`"), "{log}");
 
     let changed_ids = format!("{HELM_UPGRADE} --set 'nodeIds={{1}}'");
@@ -173,13 +175,13 @@ async fn renew_certificate(site: &Site) -> anyhow::Result<()> {
 
 async fn replace_node(site: &Site) -> anyhow::Result<()> {
     let before = site.pod_ids()?;
-    site.kubelet.lose_volume("kms-us-1")?;
+    site.kubelet().lose_volume("kms-us-1")?;
     site.refusal(&format!("{HELM_UPGRADE} --set image.tag=99.0.0"))
         .await?;
-    let log = site.kubelet.log("kms-us-upgrade-check")?;
+    let log = site.kubelet().log("kms-us-upgrade-check")?;
     let expected = format!("localhost:{} is not ready", site.port_base + 17);
     ensure!(log.starts_with(&expected) && log.lines().count() == 2, "{log}");
-    ensure!(site.kubelet.probe("kms-us-1", "livenessProbe")? == 200);
+    ensure!(site.kubelet().probe("kms-us-1", "livenessProbe")? == 200);
 
     site.edit(
         "topology.toml",
@@ -265,7 +267,7 @@ async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
     ];
     site.run_section_with(INSTALL, &in_europe).await?;
     until("the Job to wait for the root key", SETTLED, || async {
-        let log = site.kubelet.log("kms-eu-bootstrap")?;
+        let log = site.kubelet().log("kms-eu-bootstrap")?;
         ensure!(
             (1..=3).all(|id| log.contains(&format!("node {id}: sealed"))),
             "{log}"
@@ -273,12 +275,12 @@ async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    ensure!(site.kubelet.probe("kms-eu-1", "livenessProbe")? == 200);
-    ensure!(site.kubelet.probe("kms-eu-1", "readinessProbe")? == 503);
+    ensure!(site.kubelet().probe("kms-eu-1", "livenessProbe")? == 200);
+    ensure!(site.kubelet().probe("kms-eu-1", "readinessProbe")? == 503);
     let printed = site.run_section("## Seals").await?;
     ensure!(printed.contains("Any 3 of the 5 shares"), "{printed}");
     site.run_section_with(WAIT, &in_europe).await?;
-    let log = site.kubelet.log("kms-eu-bootstrap")?;
+    let log = site.kubelet().log("kms-eu-bootstrap")?;
     ensure!(
         log.contains("Copied the seals") && !log.contains("account"),
         "{log}"

@@ -1,8 +1,8 @@
 //! Installs the output of `scripts/package` into empty root directories, and runs each.
 
-mod guest;
 mod image;
 mod machine;
+mod release;
 
 use crate::operating::setup::first_region;
 use anyhow::Context;
@@ -10,7 +10,7 @@ use kms_harness::cluster::Binaries;
 use kms_harness::ports::PortBlock;
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::{figure, skipped};
-use kms_harness::test_cluster::binaries;
+use kms_harness::test_cluster::{NODES_AT_ONCE, acquire_turn, binaries};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -156,6 +156,28 @@ async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
     let printed = dpkg(&root, &["--purge", "concord-kms"])?;
     assert!(printed.contains("may hold the only copy of keys"), "{printed}");
     assert!(mine.is_file() && data.is_dir() && !root.join("usr/bin/kmsd").exists());
+    scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
+async fn image_from_the_dockerfile_serves_a_region() -> anyhow::Result<()> {
+    let has_tools = std::env::var_os("CONCORD_IMAGE_BASE").is_some()
+        && run(Command::new("buildah").arg("--version")).is_ok();
+    if !has_tools || !nix::unistd::Uid::effective().is_root() {
+        skipped(
+            "the Dockerfile",
+            "it needs root, buildah, mmdebstrap, umoci and skopeo",
+        );
+        return Ok(());
+    }
+    // The compiler would starve the nodes of other tests.
+    let _alone = acquire_turn(NODES_AT_ONCE.into()).await?;
+    let mut scratch = Scratch::new("dockerfile")?;
+    let archive = scratch.path().join("image.tar");
+    run(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/dockerfile/build")).arg(&archive))?;
+    image::check(&archive, scratch.path()).await?;
     scratch.passed();
     Ok(())
 }

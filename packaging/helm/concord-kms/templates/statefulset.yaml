@@ -59,6 +59,12 @@ spec:
         {{- if hasKey .Values.config "kmip" }}
         - { name: kmip, containerPort: 5696 }
         {{- end }}
+      # A slow machine gets half an hour to start the process. The liveness probe begins afterwards.
+      startupProbe:
+        httpGet: { path: /livez, port: probes }
+        periodSeconds: 2
+        timeoutSeconds: 2
+        failureThreshold: 900
       # A restart can leave a node sealed, so only a minute without a response causes one.
       livenessProbe:
         httpGet: { path: /livez, port: probes }

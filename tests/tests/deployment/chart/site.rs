@@ -30,9 +30,24 @@ pub(super) const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../pack
 /// The time limit of one command, including its retries.
 pub(super) const WITHIN: Duration = Duration::from_secs(180);
 
+/// The same limit under a real kubelet, whose machine is emulated.
+const EMULATED_WITHIN: Duration = Duration::from_secs(900);
+
 const CONTROLLERS: &str = "--controllers=statefulset-controller,job-controller,serviceaccount-controller,\
     garbage-collector-controller,persistentvolumeclaim-protection-controller,endpointslice-controller,\
     disruption-controller";
+
+/// A real kubelet also needs bound volumes, and a Node without the taint that it starts with.
+const NODE_CONTROLLERS: &str = "--controllers=persistentvolume-binder-controller,node-lifecycle-controller";
+
+/// The kind of kubelet that runs the pods.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Runtime {
+    /// A [`Kubelet`] in this process.
+    Simulated,
+    /// A kubelet that the test starts.
+    Real,
+}
 
 /// Returns the first block in `language` below a heading of the page.
 pub(super) fn block(page: &str, heading: &str, language: &str) -> anyhow::Result<String> {
@@ -45,14 +60,15 @@ pub(super) fn block(page: &str, heading: &str, language: &str) -> anyhow::Result
 
 /// The fields are dropped in this order, so that the pods stop before the API server does.
 pub(super) struct Site {
-    pub(super) kubelet: Kubelet,
+    kubelet: Option<Kubelet>,
+    within: Duration,
     /// The base port of the pod `kms-us-0`.
     pub(super) port_base: u16,
     page: String,
     addresses: Replacements,
     api: Api,
     search_path: String,
-    _helpers: [Child; 2],
+    _helpers: Vec<Child>,
     server: ApiServer,
     _ports: PortBlock,
     scratch: Scratch,
@@ -61,12 +77,17 @@ pub(super) struct Site {
 impl Site {
     /// Starts a cluster, and saves the page's `topology.toml` and `site.yaml`. Returns `None` after a skip.
     pub(super) async fn start(test: &str) -> anyhow::Result<Option<Self>> {
+        Self::start_with(test, Runtime::Simulated).await
+    }
+
+    pub(super) async fn start_with(test: &str, runtime: Runtime) -> anyhow::Result<Option<Self>> {
+        let is_simulated = runtime == Runtime::Simulated;
         let tools =
             program_or_skip(TOPIC, "kube-controller-manager").and_then(|_| program_or_skip(TOPIC, "helm"));
         let Some(helm) = tools.filter(|_| is_installed_or_skip(TOPIC)) else {
             return Ok(None);
         };
-        if fs::read_to_string("/proc/swaps").is_ok_and(|swaps| swaps.lines().count() > 1) {
+        if is_simulated && fs::read_to_string("/proc/swaps").is_ok_and(|swaps| swaps.lines().count() > 1) {
             skipped(
                 TOPIC,
                 "this machine has swap, so the chart's nodes would not start",
@@ -78,7 +99,11 @@ impl Site {
         install_programs(folder)?;
         symlink(PACKAGING, folder.join("packaging"))?;
 
-        let server = ApiServer::start(&folder.join("kubernetes"), &[]).await?;
+        let server = ApiServer::start(
+            &folder.join("kubernetes"),
+            &["--kubelet-preferred-address-types=Hostname"],
+        )
+        .await?;
         let (port_base, api) = (
             ports.base(),
             Api {
@@ -95,28 +120,23 @@ impl Site {
                 .spawn()?)
         };
         let kubeconfig = format!("--kubeconfig={}", server.kubeconfig().display());
-        let helpers = [
-            spawn(
-                "kubectl",
-                &["proxy", "--address=127.0.0.1", &format!("--port={}", api.port)],
-            )?,
-            spawn(
-                "kube-controller-manager",
-                &[
-                    &kubeconfig,
-                    CONTROLLERS,
-                    "--leader-elect=false",
-                    "--secure-port=0",
-                ],
-            )?,
-        ];
-        let node = json!({"metadata": {"name": NODE}});
-        until("the API proxy to start", WITHIN, || async {
+        let common = [kubeconfig.as_str(), "--leader-elect=false", "--secure-port=0"];
+        let mut controllers = [&common[..], &[CONTROLLERS]].concat();
+        let mut helpers = vec![spawn(
+            "kubectl",
+            &["proxy", "--address=127.0.0.1", &format!("--port={}", api.port)],
+        )?];
+        if !is_simulated {
+            controllers.extend([NODE_CONTROLLERS, "--node-monitor-grace-period=10m"]);
+            helpers.push(spawn("kube-scheduler", &common)?);
+        }
+        helpers.push(spawn("kube-controller-manager", &controllers)?);
+        until("the API proxy to start", WITHIN, || async { api.list("pods") }).await?;
+        if is_simulated {
+            let node = json!({"metadata": {"name": NODE}});
             let (status, response) = api::request(api.port, "POST", "/api/v1/nodes", Some(&node))?;
             ensure!(status == 201, "{response}");
-            Ok(())
-        })
-        .await?;
+        }
 
         let machine = Machine {
             folder: folder.to_owned(),
@@ -127,8 +147,13 @@ impl Site {
         let site = Self {
             port_base,
             page: replace(PAGE, &forwarded),
-            addresses: machine.addresses(),
-            kubelet: Kubelet::start(api, machine),
+            addresses: if is_simulated {
+                machine.addresses()
+            } else {
+                Vec::new()
+            },
+            kubelet: is_simulated.then(|| Kubelet::start(api, machine)),
+            within: if is_simulated { WITHIN } else { EMULATED_WITHIN },
             api,
             search_path: format!(
                 "{}/bin:{}:/usr/bin:/bin",
@@ -145,8 +170,14 @@ impl Site {
             site.block("### 1. Generate the files", "toml")?,
         )?;
         let values = site.block("### 2. Prepare the namespace", "yaml")?;
-        fs::write(site.path("site.yaml"), values + "minReadySeconds: 0\n")?;
+        let faster = if is_simulated { "minReadySeconds: 0\n" } else { "" };
+        fs::write(site.path("site.yaml"), values + faster)?;
         Ok(Some(site))
+    }
+
+    /// The simulated kubelet.
+    pub(super) const fn kubelet(&self) -> &Kubelet {
+        self.kubelet.as_ref().expect("the kubelet is simulated")
     }
 
     pub(super) fn path(&self, file: &str) -> PathBuf {
@@ -216,7 +247,7 @@ impl Site {
         let container = kubectl.split_once(" -c ").map_or("kmsd", |(_, name)| name);
         let words: Vec<&str> = command.split_whitespace().collect();
         let exec = until(kubectl, WITHIN, || async {
-            self.kubelet.exec(pod, container, &words)
+            self.kubelet().exec(pod, container, &words)
         });
         let mut exec = Command::from(exec.await?);
         Ok(programs::run(command, exec.kill_on_drop(true), WITHIN)
@@ -230,7 +261,17 @@ impl Site {
         self.run_quietly(line).await
     }
 
-    async fn run_quietly(&self, line: &str) -> anyhow::Result<String> {
+    /// Starts a program that runs until the result is dropped.
+    pub(super) fn spawn(&self, program: &str) -> anyhow::Result<Child> {
+        let log = File::create(self.path("background.log"))?;
+        Ok(self
+            .shell(&format!("exec {program}"))
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()?)
+    }
+
+    fn shell(&self, line: &str) -> Command {
         let mut command = programs::command("/bin/sh");
         command
             .args(["-c", &replace(line, &self.addresses)])
@@ -240,7 +281,11 @@ impl Site {
             .env("HOME", self.path("kubernetes"))
             .env("KUBECONFIG", self.server.kubeconfig())
             .env("KMSCTL_CONFIG", self.path("prod/operators/alice/kmsctl.toml"));
-        let done = programs::run(line, &mut command, WITHIN).await?;
+        command
+    }
+
+    async fn run_quietly(&self, line: &str) -> anyhow::Result<String> {
+        let done = programs::run(line, &mut self.shell(line), self.within).await?;
         ensure!(
             line.starts_with("kmsctl") || !done.errors.contains("Warning"),
             "{line}: {}",
@@ -251,7 +296,7 @@ impl Site {
 
     pub(super) async fn retry(&self, line: &str) -> anyhow::Result<String> {
         eprintln!("$ {line}");
-        until(line, WITHIN, || async {
+        until(line, self.within, || async {
             let result = self.run_quietly(line).await;
             if result.is_err() {
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -309,8 +354,10 @@ impl Site {
 
     /// Checks that no container has crashed, and ends the test.
     pub(super) fn finish(&mut self) -> anyhow::Result<()> {
-        ensure!(self.kubelet.crashes() == 0, "containers have crashed");
-        self.kubelet.stop();
+        if let Some(kubelet) = &mut self.kubelet {
+            ensure!(kubelet.crashes() == 0, "containers have crashed");
+            kubelet.stop();
+        }
         self.scratch.passed();
         Ok(())
     }

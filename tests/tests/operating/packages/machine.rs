@@ -1,10 +1,10 @@
 //! Runs the image under Docker and the Debian package under systemd, in a virtual machine, with the manual's
 //! commands.
 
-use super::guest::{FILES, Guest, Tools};
 use super::make_packages;
 use anyhow::Context;
 use kms_harness::documented_commands::fenced_blocks;
+use kms_harness::guest::{FILES, Guest, Hardware, Tools};
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::skipped;
 use kms_local_cluster::dev::{EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY};
@@ -14,6 +14,11 @@ const TEST: &str = "Docker and systemd";
 const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const CERTIFICATES: &str = include_str!("../../../../docs/operations/certificates.md");
 const COMPOSE: &str = include_str!("../../../../compose.yaml");
+
+const HARDWARE: Hardware = Hardware {
+    qemu: "-smp 1 -m 2048 -nic none",
+    kernel: "",
+};
 
 /// A production region of one node, which therefore has to lock its memory.
 const TOPOLOGY: &str = "cluster = 'prod'\naccount = '111122223333'\noperators = ['alice']\n\
@@ -42,7 +47,7 @@ async fn keys_outlive_restarts_under_docker_and_systemd() -> anyhow::Result<()> 
         include_str!("../../../../examples/seed.toml"),
     )?;
     std::fs::write(files.join("topology.toml"), TOPOLOGY)?;
-    let mut guest = Guest::boot(&tools, &files, scratch.path()).await?;
+    let mut guest = Guest::boot(&tools, &HARDWARE, &files, scratch.path()).await?;
     guest
         .run(&format!(
             "cp {FILES}/{{compose.yaml,topology.toml}} . && install -D {FILES}/seed.toml examples/seed.toml"

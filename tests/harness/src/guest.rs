@@ -1,14 +1,13 @@
-//! A Debian virtual machine from `tests/guest/build`, under QEMU's software emulation and without a network.
+//! A Debian virtual machine from `tests/guest/build`, under QEMU's software emulation.
 
-use super::run;
+use crate::programs;
+use crate::summary::skipped;
 use anyhow::{Context, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use kms_harness::programs;
-use kms_harness::summary::skipped;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout};
@@ -17,22 +16,33 @@ use tokio::process::{Child, ChildStdin, ChildStdout};
 const WITHIN: Duration = Duration::from_secs(900);
 
 /// The mount point of the files that the test supplies.
-pub(super) const FILES: &str = "/mnt/files";
+pub const FILES: &str = "/mnt/files";
 
 /// The guest's first serial port is its console, and `tests/guest/agent` serves the second.
-const MACHINE: &str = "-accel tcg -cpu max -smp 1 -m 2048 -nic none -nodefaults -display none \
+const MACHINE: &str = "-accel tcg -cpu max -nodefaults -display none \
     -serial file:console.log -serial stdio -device virtio-rng-pci \
     -device nvme,drive=root,serial=root -drive file=files.ext4,format=raw,if=virtio,readonly=on";
 
+const KERNEL_OPTIONS: &str =
+    "root=/dev/nvme0n1 rw console=ttyS0 mitigations=off systemd.journald.forward_to_console=1";
+
+/// A guest's own options, separated by spaces.
+pub struct Hardware {
+    /// QEMU's options for the processors, the memory and the network.
+    pub qemu: &'static str,
+    /// Additions to the kernel's command line.
+    pub kernel: &'static str,
+}
+
 /// The emulator, and the folder with the guest's kernel and root file system.
-pub(super) struct Tools {
+pub struct Tools {
     qemu: PathBuf,
     folder: PathBuf,
 }
 
 impl Tools {
     /// Finds the tools, or reports `test` as skipped.
-    pub(super) fn find(test: &str) -> Option<Self> {
+    pub fn find(test: &str) -> Option<Self> {
         let path = |variable| std::env::var_os(variable).map(PathBuf::from);
         let Some((qemu, folder)) = path("CONCORD_QEMU").zip(path("CONCORD_GUEST")) else {
             skipped(test, "there is no QEMU or no guest (CONCORD_QEMU, CONCORD_GUEST)");
@@ -43,7 +53,7 @@ impl Tools {
 }
 
 /// A running guest. Dropping it kills the emulator and discards the changes to the root file system.
-pub(super) struct Guest {
+pub struct Guest {
     _qemu: Child,
     scripts: ChildStdin,
     replies: Lines<BufReader<ChildStdout>>,
@@ -51,16 +61,22 @@ pub(super) struct Guest {
 
 impl Guest {
     /// Boots a guest that has the contents of `files` at [`FILES`]. Its logs are written to `scratch`.
-    pub(super) async fn boot(tools: &Tools, files: &Path, scratch: &Path) -> anyhow::Result<Self> {
-        run(Command::new("mkfs.ext4")
-            .args(["-q", "-O", "^has_journal", "-d"])
+    pub async fn boot(
+        tools: &Tools,
+        hardware: &Hardware,
+        files: &Path,
+        scratch: &Path,
+    ) -> anyhow::Result<Self> {
+        let mut mkfs = programs::command("mkfs.ext4");
+        mkfs.args(["-q", "-O", "^has_journal", "-d"])
             .args([files, &scratch.join("files.ext4")])
-            .arg("4G"))?;
+            .arg("4G");
+        programs::run("mkfs.ext4", &mut mkfs, WITHIN).await?;
         let folder = tools.folder.display();
         let mut qemu = programs::command(&tools.qemu)
-            .args(MACHINE.split_whitespace())
+            .args(MACHINE.split_whitespace().chain(hardware.qemu.split_whitespace()))
             .args(["-kernel", &format!("{folder}/kernel"), "-append"])
-            .arg("root=/dev/nvme0n1 rw console=ttyS0 mitigations=off systemd.journald.forward_to_console=1")
+            .arg(format!("{KERNEL_OPTIONS} {}", hardware.kernel))
             .arg("-drive")
             .arg(format!(
                 "id=root,file={folder}/root.ext4,format=raw,if=none,snapshot=on"
@@ -84,7 +100,7 @@ impl Guest {
     }
 
     /// Runs a Bash script as root in `/root`, and returns its standard output.
-    pub(super) async fn run(&mut self, script: &str) -> anyhow::Result<String> {
+    pub async fn run(&mut self, script: &str) -> anyhow::Result<String> {
         let started = Instant::now();
         self.send(script).await?;
         let reply = self.receive().await.with_context(|| script.to_owned())?;
@@ -102,8 +118,8 @@ impl Guest {
         Ok(output)
     }
 
-    /// Repeats a script until it succeeds. The pauses leave the guest's only processor to the awaited work.
-    pub(super) async fn retry(&mut self, script: &str) -> anyhow::Result<String> {
+    /// Repeats a script until it succeeds. The pauses leave the guest's processors to the awaited work.
+    pub async fn retry(&mut self, script: &str) -> anyhow::Result<String> {
         let deadline = Instant::now() + WITHIN;
         loop {
             match self.run(script).await {
@@ -113,7 +129,7 @@ impl Guest {
         }
     }
 
-    pub(super) async fn reboot(&mut self) -> anyhow::Result<()> {
+    pub async fn reboot(&mut self) -> anyhow::Result<()> {
         self.send("systemctl reboot").await?;
         self.wait_for_boot().await
     }
