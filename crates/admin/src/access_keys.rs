@@ -7,10 +7,10 @@ use kms_authz::Authorized;
 use kms_domain::model::command::{CreateAccessKey, SetAccessKeyStatus};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal};
 use kms_domain::{Command, KmsError, State};
+use kms_keyring::new_access_key::NewAccessKey;
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_service::change::AuthorizedChange;
-use kms_service::new_access_key::NewAccessKey;
 use prost::Message;
 
 impl AdminCall {

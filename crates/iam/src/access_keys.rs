@@ -8,10 +8,10 @@ use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
 use kms_domain::vocabulary::AccessKeyId;
 use kms_domain::{Command, KmsError, State};
+use kms_keyring::new_access_key::NewAccessKey;
 use kms_platform::errors::OperationError;
 use kms_service::authorization::Authorizer;
 use kms_service::change::AuthorizedChange;
-use kms_service::new_access_key::NewAccessKey;
 use std::sync::Arc;
 
 fn render(user: &IamResource, key: &AccessKey) -> ResponseValue {

@@ -8,9 +8,11 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod access_keys;
+pub mod cache;
 mod generate;
 mod import;
 mod key_stores;
+pub mod new_access_key;
 mod proxy_credentials;
 mod roots;
 pub mod seal;

@@ -2,8 +2,8 @@
 //! leader's own work does not depend on effects: it is also found by polling.
 
 use kms_domain::Effect;
+use kms_keyring::cache::MaterialCache;
 use kms_raft::EmittedEffect;
-use kms_service::cache::MaterialCache;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 

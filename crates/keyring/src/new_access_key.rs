@@ -3,11 +3,11 @@
 //! The stored reply contains only the access key id. A repeated request therefore gets an error that gives
 //! the id and advises deleting the access key if the secret was lost.
 
+use crate::Keyring;
 use kms_crypto::SecretBytes;
 use kms_domain::model::key::WrappedMaterial;
 use kms_domain::vocabulary::{AccessKeyId, AccountId};
 use kms_domain::{KmsError, Reply, State};
-use kms_keyring::Keyring;
 use kms_platform::errors::OperationError;
 use std::sync::{Mutex, PoisonError};
 
