@@ -12,7 +12,6 @@ use crate::chaos::history::History;
 use crate::chaos::plan::one_of;
 use crate::chaos::traffic::kmip::KmipLoad;
 use anyhow::Context;
-use kms_harness::aws_client::Credentials;
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::Endpoint;
 use kms_harness::files::write_private;
@@ -73,7 +72,9 @@ impl Operator {
         installation.update_clients()?;
         terminal.insist(APPLY).await?;
 
-        let credentials = first_access_key(&installation.prod("aws/credentials"))?;
+        let profile = format!("prod-{}", SITES[0]);
+        let credentials =
+            kms_client::read_aws_credentials(&installation.prod("aws/credentials"), Some(&profile))?;
         let mut operator = Self {
             application: Application::new(credentials, &cluster.client_ca()),
             installation,
@@ -374,18 +375,4 @@ impl Operator {
         self.journal.note(&format!("deleting {name}"));
         Ok(store.delete(name).await?)
     }
-}
-
-fn first_access_key(file: &Path) -> anyhow::Result<Credentials> {
-    let text = fs::read_to_string(file)?;
-    let value = |name: &str| {
-        let line = text.lines().find_map(|line| line.strip_prefix(name));
-        let value = line.with_context(|| format!("{} has no {name}", file.display()))?;
-        anyhow::Ok(value.trim_start_matches([' ', '=']))
-    };
-    Ok(Credentials::from_keys(
-        value("aws_access_key_id")?,
-        value("aws_secret_access_key")?,
-        None,
-    ))
 }
