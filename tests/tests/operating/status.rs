@@ -2,6 +2,7 @@
 //! and run the commands that it prints. They share clusters between problems to save time.
 
 mod disks;
+mod identities;
 mod key_stores;
 mod nodes;
 mod regions;
@@ -150,6 +151,7 @@ fn every_problem_in_the_manual_has_a_scenario() {
     let manual = include_str!("../../../docs/operations/monitoring.md");
     let scenarios = [
         include_str!("status/disks.rs"),
+        include_str!("status/identities.rs"),
         include_str!("status/key_stores.rs"),
         include_str!("status/nodes.rs"),
         include_str!("status/regions.rs"),
