@@ -34,8 +34,8 @@ async fn status_reports_a_configuration_that_does_not_load() -> anyhow::Result<(
     let cluster = TestCluster::start("seal-bad-settings", &[REGION], 1).await?;
     let node = &cluster.nodes()[0];
     append_config(&cluster, node, "[seal.unfinished]")?;
-    let found = problems(&cluster, &["seal_failing"]).await?;
-    assert!(found[0].to_string().contains("cannot restart"), "{found:?}");
+    let found = problems(&cluster, &["restart_would_fail", "seal_failing"]).await?;
+    assert!(found[1].to_string().contains("cannot restart"), "{found:?}");
     assert_fails(seal(&cluster, REGION, &["test"]), &["seal.unfinished"]);
     append_config(&cluster, node, "provider = \"shamir\"")?;
     seal(&cluster, REGION, &["test"])?;

@@ -25,6 +25,7 @@ async fn with_fault(fault: &str) -> anyhow::Result<TestCluster> {
 #[ignore = "long tier"]
 async fn chaos_oracle_detects_an_injected_stale_read() -> anyhow::Result<()> {
     let mut cluster = with_fault("stale-read").await?;
+    kms_harness::kmip::enable(&cluster, &cluster.nodes()[0])?;
     cluster.bring_up().await?;
     let plan = Plan {
         steps: Vec::new(),
