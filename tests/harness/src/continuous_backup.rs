@@ -15,6 +15,10 @@ use std::time::{Duration, Instant};
 
 const COVERED_WITHIN: Duration = Duration::from_secs(120);
 
+/// Damage can miss one rehearsal, and wait for a pause of equal length and for the next one. Rehearsals have a low
+/// priority, so each can take minutes if the chain is long and the processors are busy.
+const REPAIRED_WITHIN: Duration = Duration::from_secs(600);
+
 /// Returns the configuration for backups under a prefix of the server's bucket.
 pub fn in_bucket(server: &S3Server, prefix: &str) -> String {
     format!("{}\n[backup]\nurl = {:?}\n", server.section(), server.url(prefix))
@@ -96,8 +100,10 @@ pub async fn wait_until_restorable(cluster: &Cluster, region: &str) -> anyhow::R
     let leader = wait_for_leader(cluster, region).await?;
     let covered = progress(cluster, &leader).await?.1.covered_index;
     let config = format!("--config={}", cluster.node(&leader).config().display());
-    until("the store to restore the region", COVERED_WITHIN, || async {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+    let began = Instant::now();
+    until("the store to restore the region", REPAIRED_WITHIN, || async {
+        // Each attempt replays the chain, so frequent ones would take the processors from a slow rehearsal.
+        tokio::time::sleep(Duration::from_millis(500).max(began.elapsed() / 4)).await;
         let output = tokio::task::block_in_place(|| kmsd(cluster, &["verify-backup", &config, "--newest"]))?;
         let index = output
             .split("up to index ")
