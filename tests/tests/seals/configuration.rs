@@ -43,3 +43,28 @@ async fn status_reports_a_configuration_that_does_not_load() -> anyhow::Result<(
     cluster.passed();
     Ok(())
 }
+
+/// Configuration management can put the old file back on every node, so that the nodes' seals do not differ.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_reports_a_root_key_file_with_another_key() -> anyhow::Result<()> {
+    const OTHER: &str = "eu-west-1";
+    let cluster = TestCluster::start("seal-other-key", &[REGION, OTHER], 1).await?;
+    add_shamir(&cluster, REGION, "paper")?;
+    let key_file = |region| cluster.folder().join(region).join("root.key");
+    let current = fs::read(key_file(REGION))?;
+
+    fs::copy(key_file(OTHER), key_file(REGION))?;
+    // Testing the seal makes the node read the file now.
+    assert_fails(seal(&cluster, REGION, &["test", "file"]), &["another root key"]);
+    let found = problems(&cluster, &["seal_failing"]).await?;
+    assert!(
+        found[0].to_string().contains("install the current root key file"),
+        "{found:?}"
+    );
+
+    fs::write(key_file(REGION), current)?;
+    seal(&cluster, REGION, &["test", "file"])?;
+    problems(&cluster, &[]).await?;
+    cluster.passed();
+    Ok(())
+}

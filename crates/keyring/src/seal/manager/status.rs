@@ -27,7 +27,7 @@ impl SealManager {
 }
 
 impl State {
-    /// Why a file that a restart needs cannot be read: the seal file, a root key file that used to be a seal,
+    /// Why a file that a restart needs cannot be used: the seal file, a root key file that used to be a seal,
     /// or the configuration.
     fn file_problem(&self) -> Option<String> {
         let is_expected = |failure: &&Failure| {
@@ -41,7 +41,24 @@ impl State {
         self.problem
             .clone()
             .or_else(|| lost.map(ToString::to_string))
+            .or_else(|| self.file_with_other_key())
             .or_else(|| self.has_invalid_config.then(|| invalid.to_owned()))
+    }
+
+    /// Describes a root key file that lacks the key in use, such as a copy from before a rotation.
+    fn file_with_other_key(&self) -> Option<String> {
+        let in_use = self.root_key().filter(|_| !self.is_sealed())?;
+        let files = || {
+            self.seals()
+                .iter()
+                .filter(|seal| seal.provider() == Provider::File)
+        };
+        let is_current = |name| files().any(|seal| &seal.name == name && seal.root_key == in_use);
+        let other = files().find(|seal| !is_current(&seal.name))?;
+        Some(format!(
+            "the file of seal \"{}\" has root key {} instead of {in_use}: install the current root key file",
+            other.name, other.root_key
+        ))
     }
 
     fn status_of(&self, seal: &Seal) -> SealStatus {
