@@ -64,8 +64,7 @@ async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> 
         site.run("sed -i 's/inspect-delay .*/inspect-delay 1h/' prod/us-east-1/haproxy.cfg")
             .await?;
         site.start_haproxy("prod")?;
-        // Other rules apply during a process's first five seconds.
-        tokio::time::sleep(Duration::from_secs(6)).await;
+        tokio::time::sleep(super::BALANCER_START_UP).await;
         caller.succeeds(&encrypt(ADMIN, site.key_arn())).await?;
         site.signal(&[1], Signal::SIGKILL)?;
         site.await_balancer("nodes-of-us-east-1/", "DOWN").await?;
