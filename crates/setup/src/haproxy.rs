@@ -125,21 +125,24 @@ fn write_https(
     let again = format!("abns@concord-{address}");
     let choice = choice_of_node(&own);
     let minority = own.len() / 2;
-    let mut conditions = format!(
+    let mut may_be_lost = String::from("    acl may_be_lost always_false");
+    for stand_in in topology.stand_ins_of(region) {
+        write!(
+            may_be_lost,
+            "\n    acl may_be_lost nbsrv({region}-{region}-lost-at-{stand_in}) gt 0"
+        )?;
+    }
+    let conditions = format!(
         "    tcp-request content set-var(sess.ready) nbsrv({region}-nodes-of-{region})
     acl has_nodes var(sess.ready) -m int gt 0
     acl just_lost_node nbsrv({region}-recent),sub(sess.ready) gt 0
     # A condition on the date itself would wait for the date to change.
     tcp-request content set-var(sess.uptime) date,sub(proc.started)
     acl is_starting var(sess.uptime) -m int lt 5
-    tcp-request content accept if {{ nbsrv({region}-https) eq 0 }} WAIT_END"
+{may_be_lost}
+    tcp-request content accept if {{ nbsrv({region}-https) eq 0 }} WAIT_END
+    tcp-request content accept if is_starting has_nodes may_be_lost WAIT_END"
     );
-    for stand_in in topology.stand_ins_of(region) {
-        write!(
-            conditions,
-            "\n    tcp-request content accept if is_starting has_nodes {{ nbsrv({region}-{region}-lost-at-{stand_in}) gt 0 }} WAIT_END"
-        )?;
-    }
 
     writeln!(
         text,
@@ -154,7 +157,8 @@ frontend {region}
 {conditions}
     tcp-request content accept if was_refused WAIT_END
     tcp-request content accept if has_nodes just_lost_node WAIT_END
-    use_backend {region}-first-try if has_nodes !just_lost_node !was_refused !is_starting
+    use_backend {region}-https if is_starting may_be_lost
+    use_backend {region}-first-try if has_nodes !just_lost_node !was_refused
     default_backend {region}-https
 
 # If the chosen node does not accept a connection, it returns to the frontend.

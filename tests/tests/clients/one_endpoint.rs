@@ -18,8 +18,6 @@ use std::time::{Duration, Instant};
 
 const GUARANTEE: &str = "one endpoint";
 const WITHIN: Duration = Duration::from_secs(120);
-/// Other rules apply during an HAProxy process's first five seconds.
-const BALANCER_START_UP: Duration = Duration::from_secs(6);
 /// The profiles that `one_endpoint_account.py` writes.
 const CREDENTIALS: [&str; 3] = ["access-key", "role", "web-identity"];
 
@@ -176,9 +174,8 @@ async fn no_call_fails_in_any_fault_or_recovery() -> anyhow::Result<()> {
     .await
 }
 
-/// Keeps the first calls, which load the SDKs, and the balancer's start-up out of the figures.
+/// Keeps the first calls, which load the SDKs, out of the figures.
 async fn warm_up(site: &Site, applications: &mut Applications) -> anyhow::Result<()> {
-    tokio::time::sleep(BALANCER_START_UP).await;
     serve(site, applications, "continue", Region::Addressed).await?;
     let report = applications.take_report();
     ensure!(

@@ -64,11 +64,43 @@ async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> 
         site.run("sed -i 's/inspect-delay .*/inspect-delay 1h/' prod/us-east-1/haproxy.cfg")
             .await?;
         site.start_haproxy("prod")?;
-        tokio::time::sleep(super::BALANCER_START_UP).await;
+        // Other rules apply during a process's first five seconds.
+        tokio::time::sleep(Duration::from_secs(6)).await;
         caller.succeeds(&encrypt(ADMIN, site.key_arn())).await?;
         site.signal(&[1], Signal::SIGKILL)?;
         site.await_balancer("nodes-of-us-east-1/", "DOWN").await?;
         caller.succeeds(&encrypt(ADMIN, site.key_arn())).await?;
+        site.passed();
+        Ok(())
+    })
+    .await
+}
+
+/// The start-up lasts an hour here, so that the crash is certain to fall within it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn starting_balancer_keeps_a_connection_that_a_crashed_node_refuses() -> anyhow::Result<()> {
+    alone(async || {
+        let mut site = Site::start(Layout::TWO_SITES).await?;
+        let mut caller = Caller::start(&site)?;
+        site.run(
+            "sed -i '/acl is_starting/s/lt 5/lt 3600/' prod/us-east-1/haproxy.cfg
+             grep 'lt 3600' prod/us-east-1/haproxy.cfg",
+        )
+        .await?;
+        site.start_haproxy("prod")?;
+        site.await_reload().await?;
+        let call = encrypt(ADMIN, site.key_arn());
+        caller.succeeds(&call).await?;
+
+        site.signal(&[1], Signal::SIGKILL)?;
+        site.node("us-east-1", 1).wait_gone(super::WITHIN)?;
+        // The connections at risk arrive just before the checks notice the crash, which takes up to a second.
+        for _ in 0..10 {
+            caller.run("probe", &[&call]).await?;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let Repeated { codes, .. } = caller.stop().await?;
+        ensure!(codes.keys().eq(["Success"]), "a call needed a retry: {codes:?}");
         site.passed();
         Ok(())
     })
