@@ -29,7 +29,7 @@ const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 struct Arguments {
-    /// Inject about 400 faults, which can take more than an hour instead of a minute or two.
+    /// Inject about 500 faults, which takes more than an hour instead of a minute or two.
     #[arg(long)]
     long: bool,
     /// Seed for all random choices (default: random). It does not reproduce process scheduling or timing.

@@ -169,7 +169,7 @@ impl Plan {
         Self::new(seed, regions, count, 1, 100..400, 300..1_200)
     }
 
-    /// Builds a plan with about half an hour of faults.
+    /// Builds a plan with about 500 faults.
     pub fn long(seed: u64, regions: &[String]) -> Self {
         let count = |kind| match kind {
             FaultKind::KillFollower | FaultKind::WipeAndReplace => 6,
