@@ -5,7 +5,7 @@ use crate::certificates::{Authority, Certificate, CertificateFiles, PublicKey};
 use crate::files::{private_folder, read_text, write_private, write_public};
 use crate::inventory::Profile;
 use crate::revocation::{entries, file_name};
-use crate::signer::Signer;
+use crate::signer::{ISSUED_FOLDER, Signer};
 use crate::topology::{Listener, Topology, host_and_port};
 use anyhow::ensure;
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
@@ -15,6 +15,9 @@ use zeroize::Zeroizing;
 
 /// The name of the listener, its CA, and the clients' folder and files.
 pub(crate) const KMIP: &str = "kmip";
+
+/// The file in `issued/kmip/SCOPE/USER` of the CAs' folder that has a client's identity.
+const URI_FILE: &str = "uri";
 
 /// The source of a client's key.
 #[derive(Clone, Copy)]
@@ -31,6 +34,8 @@ pub enum ClientKey<'a> {
 pub struct NewClient<'a> {
     /// The paths of the certificate and, if it is generated here, the key.
     pub files: CertificateFiles,
+    /// `kmip/SCOPE/USER`.
+    holder: PathBuf,
     folder: PathBuf,
     signer: &'a Signer<'a>,
     authority: Authority,
@@ -60,7 +65,8 @@ impl<'a> NewClient<'a> {
                 "{name:?} names a folder, so it must not be empty, start with a dot or contain a slash"
             );
         }
-        let folder = out.join(KMIP).join(scope).join(user);
+        let holder = Path::new(KMIP).join(scope).join(user);
+        let folder = out.join(&holder);
         let files = CertificateFiles::in_folder(&folder, KMIP);
         ensure!(
             !files.certificate.exists(),
@@ -78,6 +84,7 @@ impl<'a> NewClient<'a> {
         };
         Ok(Self {
             files,
+            holder,
             folder,
             signer,
             authority: Authority::open(signer.authorities, KMIP)?,
@@ -101,6 +108,7 @@ impl<'a> NewClient<'a> {
             .authority
             .certify(&self.public_key, Vec::new(), uri, lifetime)?;
         self.signer.record(&issued)?;
+        self.signer.record_kmip_uri(&self.holder, uri)?;
         private_folder(&self.folder)?;
         write_public(
             &self.ca_file(),
@@ -111,6 +119,26 @@ impl<'a> NewClient<'a> {
         }
         write_public(&self.files.certificate, issued.pem().as_bytes())?;
         Ok(issued)
+    }
+}
+
+impl Signer<'_> {
+    /// Keeps the identity of the client `kmip/SCOPE/USER`, so that it can be revoked when its files are gone.
+    pub(crate) fn record_kmip_uri(&self, holder: &Path, uri: &str) -> anyhow::Result<()> {
+        let folder = self.authorities.join(ISSUED_FOLDER).join(holder);
+        private_folder(&folder)?;
+        write_public(&folder.join(URI_FILE), uri.as_bytes())
+    }
+
+    /// Returns the identity of the client `kmip/SCOPE/USER`, from its certificate or else from the record.
+    pub(crate) fn kmip_uri(&self, out: &Path, holder: &Path) -> anyhow::Result<String> {
+        let file = CertificateFiles::in_folder(&out.join(holder), KMIP).certificate;
+        let record = self.authorities.join(ISSUED_FOLDER).join(holder).join(URI_FILE);
+        match Certificate::read(&file) {
+            Ok(current) => Ok(current.uri),
+            Err(_) if record.exists() => Ok(read_text(&record)?.trim().to_owned()),
+            Err(error) => Err(error),
+        }
     }
 }
 

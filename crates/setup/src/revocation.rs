@@ -2,9 +2,9 @@
 
 use crate::certificates::{Authority, Certificate, RevocationList};
 use crate::files::remove_if_present;
-use crate::inventory::PERSONAL_KINDS;
+use crate::inventory::{PERSONAL_KINDS, Profile};
 use crate::signer::{ISSUED_FOLDER, Signer};
-use crate::topology::{Node, Topology};
+use crate::topology::Node;
 use anyhow::{Context, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -20,6 +20,8 @@ pub struct Revocation<'a> {
     certificates: Vec<Certificate>,
     /// The files of those certificates in the output folder.
     files: BTreeSet<PathBuf>,
+    /// The KMIP clients among their holders.
+    kmip_clients: Vec<Profile>,
 }
 
 impl<'a> Revocation<'a> {
@@ -39,7 +41,7 @@ impl<'a> Revocation<'a> {
         let known = known_certificates(signer, out)?;
         let mut certificates = Vec::new();
         for target in targets {
-            let mut selected = select(signer.topology, out, target, known.clone())?;
+            let mut selected = select(signer, out, target, known.clone())?;
             selected.retain(|found| {
                 authorities
                     .iter()
@@ -57,11 +59,14 @@ impl<'a> Revocation<'a> {
             .filter(|(_, found)| certificates.iter().any(|selected| selected.der == found.der))
             .map(|(path, _)| path)
             .collect();
+        let mut kmip_clients = signer.topology.kmip_profiles(out)?;
+        kmip_clients.retain(|client| certificates.iter().any(|selected| selected.uri == client.uri));
         Ok(Self {
             signer,
             authorities,
             certificates,
             files,
+            kmip_clients,
         })
     }
 
@@ -149,6 +154,10 @@ impl<'a> Revocation<'a> {
             authority.write_list(&list, &path)?;
             written.push(path);
         }
+        // A client from 0.4.0 has no record yet, and a repetition of this revocation needs one.
+        for client in &self.kmip_clients {
+            self.signer.record_kmip_uri(&client.folder, &client.uri)?;
+        }
         for path in &self.files {
             let stem = file_name(path).trim_end_matches(".pem");
             remove_if_present(&path.with_file_name(format!("{stem}-key.pem")))?;
@@ -159,18 +168,23 @@ impl<'a> Revocation<'a> {
 }
 
 fn select(
-    topology: &Topology,
+    signer: &Signer<'_>,
     out: &Path,
     target: &str,
     mut known: Vec<Certificate>,
 ) -> anyhow::Result<Vec<Certificate>> {
     if target.starts_with("kmip/") && !Path::new(target).is_file() {
-        let current = Certificate::read(&out.join(target).join("kmip.pem"))?;
-        known.retain(|found| found.uri == current.uri);
+        let uri = signer.kmip_uri(out, Path::new(target))?;
+        known.retain(|found| found.uri == uri);
         return Ok(known);
     }
     // The names of people and regions have no dots.
     if target.contains('.') {
+        ensure!(
+            !matches!(Path::new(target).try_exists(), Ok(false)),
+            "cannot read a certificate from {target}: it does not exist. If an interrupted revocation has deleted it, \
+             run the command without a holder to send the lists"
+        );
         let given = Certificate::read(Path::new(target))?;
         ensure!(
             !given.uri.is_empty(),
@@ -181,6 +195,7 @@ fn select(
         known.push(given);
         return Ok(known);
     }
+    let topology = signer.topology;
     let uris = match target.split_once('/') {
         None => PERSONAL_KINDS
             .map(|kind| topology.personal_uri(kind, target))

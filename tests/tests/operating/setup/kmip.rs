@@ -78,8 +78,23 @@ async fn manual_leads_from_a_topology_to_a_renewed_and_revoked_client() -> anyho
     assert!(Certificate::read(&client.join("kmip.pem"))?.expires_at_s > first.expires_at_s);
     assert_eq!(master_key(port, &folder.join("renewed")).await?, key);
 
+    // The client is as 0.4.0 added it, and the first attempt ends before it has reached a node.
+    let revoke = "kmsctl certificates revoke topology.toml --out prod --yes";
+    let interrupted = format!(
+        "rm -r prod/authorities/issued/kmip
+         {revoke} --offline kmip/orders/orders-db
+         (! {revoke} prod/kmip/orders/orders-db/kmip.pem 2>&1) | grep 'without a holder'"
+    );
+    as_alice(folder, &interrupted).await?;
+    assert_eq!(master_key(port, &folder.join("renewed")).await?, key);
     as_alice(folder, printed("kmsctl certificates revoke")?).await?;
-    for copy in ["first", "renewed"] {
+
+    let handed_over = "kmsctl kmip clients add orders moved --topology topology.toml --out prod
+        mv prod/kmip/orders/moved .";
+    as_alice(folder, handed_over).await?;
+    assert_eq!(master_key(port, &folder.join("moved")).await?, key);
+    as_alice(folder, &format!("{revoke} kmip/orders/moved")).await?;
+    for copy in ["first", "renewed", "moved"] {
         until("the revocation to apply", WITHIN, || async {
             ensure!(
                 master_key(port, &folder.join(copy)).await.is_err(),
