@@ -17,7 +17,9 @@ use tokio::time::{sleep, timeout};
 
 const ACCOUNT: &str = "444455556666";
 const PLAINTEXT: &str = "Y2hhb3M=";
-const PAUSE: Duration = Duration::from_millis(500);
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+/// New keys come ever less often, so that a failover late in a long run can move them all within its deadline.
+const PAUSE_GROWTH: Duration = Duration::from_millis(30);
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
 struct Message {
@@ -56,10 +58,12 @@ impl ProtectedLoad {
             .await?;
             let load = Arc::clone(&load);
             tasks.spawn(async move {
+                let mut pause = FIRST_PAUSE;
                 for round in 1..usize::MAX {
                     // Any call may fail during a fault.
                     drop(load.use_new_key(&region, round).await);
-                    sleep(PAUSE).await;
+                    sleep(pause).await;
+                    pause += PAUSE_GROWTH;
                 }
             });
         }
