@@ -18,6 +18,8 @@ use tokio::task::{JoinHandle, JoinSet};
 /// The time between two samples of a node. Samples overlap while the node holds its calls.
 const INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_WITHIN: Duration = Duration::from_secs(1);
+/// A node ends a call by itself within this time.
+const LATE_RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The running sampler, which also stops on drop.
 #[derive(Debug)]
@@ -84,7 +86,7 @@ async fn sample_all(
     Ok(record)
 }
 
-async fn sample_node(mut node: Node, history: Arc<History>) -> Sample {
+async fn sample_node(node: Node, history: Arc<History>) -> Sample {
     let before = node.probe.is_ready(PROBE_WITHIN).await;
     let began = history.now();
     // ListKeys uses no key, so a fenced node, which stays ready, serves it too.
@@ -92,17 +94,27 @@ async fn sample_node(mut node: Node, history: Arc<History>) -> Sample {
         limit: Some(1),
         ..Default::default()
     };
-    let response = tokio::time::timeout(CALL_WITHIN, node.kms.list_keys(request)).await;
+    let (mut kms, clock) = (node.kms, Arc::clone(&history));
+    let mut read = tokio::spawn(async move {
+        let response = tokio::time::timeout(LATE_RESPONSE_WITHIN, kms.list_keys(request)).await;
+        matches!(response, Ok(Ok(_))).then(|| clock.now())
+    });
+    let timely = tokio::time::timeout(CALL_WITHIN, &mut read).await;
     let ended = history.now();
-    let served = matches!(response, Ok(Ok(_)));
+    let served = matches!(timely, Ok(Ok(Some(_))));
     // The readiness may have changed during the call, so a disagreement must be confirmed.
     let is_confirmed = before != Some(!served) || node.probe.is_ready(PROBE_WITHIN).await == before;
+    let outcome = match timely {
+        Ok(outcome) => outcome,
+        Err(_) => read.await,
+    };
     Sample {
         node: node.name,
         began,
         ended,
         ready: before.filter(|_| is_confirmed),
         served,
+        succeeded_at: outcome.ok().flatten(),
     }
 }
 

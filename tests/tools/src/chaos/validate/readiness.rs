@@ -28,8 +28,10 @@ pub struct Sample {
     pub ended: Moment,
     /// The response of `/readyz`. `None` if there was none, or if it changed during the read.
     pub ready: Option<bool>,
-    /// Whether the read succeeded.
+    /// Whether the read succeeded in time.
     pub served: bool,
+    /// When the read succeeded, even if that was after `ended`.
+    pub succeeded_at: Option<Moment>,
 }
 
 impl Sample {
@@ -120,11 +122,24 @@ fn disagreements<'a>(samples: &[&'a Sample]) -> Vec<(&'a Sample, Duration)> {
         })
         .filter_map(|series| {
             let (first, last) = (*series.first()?, series.last()?);
-            first
-                .disagrees()
-                .then(|| (first, Duration::from_micros(last.ended - first.began)))
+            first.disagrees().then(|| {
+                let lasted = match first.served {
+                    true => last.ended - first.began,
+                    false => longest_without_success(samples, first.began, last.ended),
+                };
+                (first, Duration::from_micros(lasted))
+            })
         })
         .collect()
+}
+
+/// Returns the longest part of a period in which no read succeeded. A node is right to stay ready while slow reads do.
+fn longest_without_success(samples: &[&Sample], from: Moment, to: Moment) -> Moment {
+    let successes = samples.iter().filter_map(|sample| sample.succeeded_at);
+    let mut moments = Vec::from_iter(successes.filter(|at| (from..to).contains(at)).chain([from, to]));
+    moments.sort_unstable();
+    let gaps = moments.iter().zip(moments.iter().skip(1));
+    gaps.map(|(earlier, later)| later - earlier).max().unwrap_or(0)
 }
 
 /// Returns whether a region's samples all failed, from [`DISAGREEMENT_MAX`] before `run` until after it.
@@ -162,6 +177,7 @@ mod tests {
                 ended: number * 500_000 + 1_000,
                 ready: (letter != '-').then_some(matches!(letter, 's' | 'F')),
                 served: matches!(letter, 's' | 'S'),
+                succeeded_at: matches!(letter, 's' | 'S').then_some(number * 500_000 + 1_000),
             })
             .collect()
     }
@@ -191,6 +207,15 @@ mod tests {
         }
         let two_nodes = [samples(1, "FFFFFF"), samples(2, "      FFFFFF")].concat();
         assert_eq!(found(two_nodes, Vec::new()), 0);
+    }
+
+    #[test]
+    fn failures_count_from_the_last_slow_success() {
+        for (text, expected) in [("FFFFFFFFFFFFF", 0), ("FFFFFFFFFFFFFF", 1)] {
+            let mut slow = samples(1, text);
+            slow[0].succeeded_at = Some(2_300_000);
+            assert_eq!(found(slow, Vec::new()), expected, "{text}");
+        }
     }
 
     #[test]
