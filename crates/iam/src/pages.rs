@@ -70,7 +70,7 @@ impl Iam {
         )?))
     }
 
-    /// Returns one page of `rows`, which must be ordered by their sort keys. Rows up to the [position](Self::position)
+    /// Returns one page of `rows`, which must be ordered by their sort keys. Rows up to the marker
     /// are skipped, so a long listing should start near it.
     pub fn page<R>(
         &self,

@@ -52,7 +52,7 @@ struct Arguments {
     /// Take random steps for this long, instead of the few that CI runs.
     #[arg(long, requires = "production", value_parser = clap::value_parser!(u64).range(1..=60))]
     minutes: Option<u64>,
-    /// Take these steps, each as a run prints it: TASK[+MISHAP][@SITE][!]. With `!`, all nodes restart afterwards.
+    /// Take these steps, each as a run prints it: `TASK[+MISHAP][@SITE][!]`. With `!`, all nodes restart afterwards.
     #[arg(
         long,
         requires = "production",
