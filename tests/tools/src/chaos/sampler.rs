@@ -18,7 +18,7 @@ use tokio::task::{JoinHandle, JoinSet};
 /// The time between two samples of a node. Samples overlap while the node holds its calls.
 const INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_WITHIN: Duration = Duration::from_secs(1);
-/// A node ends a call by itself within this time.
+/// How long a slow read is awaited. The node's own timeout for a call is no longer than this.
 const LATE_RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The running sampler, which also stops on drop.
