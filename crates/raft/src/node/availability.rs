@@ -2,6 +2,7 @@
 //! disks that complete writes. A leader's heartbeats prove neither. An idle node makes reads of its own.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -24,22 +25,29 @@ pub enum ReadHealth {
 
 /// The recent results of this node's reads.
 pub(super) struct ReadMonitor {
-    /// When a read last succeeded, or else when the node started.
-    succeeded_at: Mutex<Instant>,
+    /// When the newest successful read received its index, or else when the node started. A read that then waited
+    /// for the log proves nothing about a later time.
+    confirmed_at: Mutex<Instant>,
+    /// How long a successful read counts.
+    limit: Duration,
     health: watch::Sender<ReadHealth>,
 }
 
 impl ReadMonitor {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(limit: Duration) -> Self {
         Self {
-            succeeded_at: Mutex::new(Instant::now()),
+            confirmed_at: Mutex::new(Instant::now()),
+            limit,
             health: watch::Sender::default(),
         }
     }
 
-    pub(super) fn record_success(&self) {
-        *self.succeeded_at() = Instant::now();
-        if !self.is_working() {
+    /// Records the success of a read that received its index at `confirmed_at`.
+    pub(super) fn record_success(&self, confirmed_at: Instant) {
+        let mut newest = self.confirmed_at();
+        *newest = confirmed_at.max(*newest);
+        drop(newest);
+        if !self.is_working() && confirmed_at.elapsed() < self.limit {
             self.health.send_replace(ReadHealth::Working);
         }
     }
@@ -48,35 +56,39 @@ impl ReadMonitor {
         *self.health.borrow() == ReadHealth::Working
     }
 
-    fn succeeded_at(&self) -> MutexGuard<'_, Instant> {
-        self.succeeded_at.lock().unwrap_or_else(PoisonError::into_inner)
+    fn confirmed_at(&self) -> MutexGuard<'_, Instant> {
+        self.confirmed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Reads whenever no other read has succeeded for [`PROBE_INTERVAL`], and reports a lasting failure.
 pub(super) async fn probe_reads(core: Arc<Core>) {
-    let (monitor, limit) = (&core.read_monitor, core.settings.outage_limit());
+    let (monitor, limit) = (&core.read_monitor, core.read_monitor.limit);
+    let mut probing_since = None;
     loop {
-        let (succeeded_at, now) = (*monitor.succeeded_at(), Instant::now());
-        if monitor.is_working() && now < succeeded_at + PROBE_INTERVAL {
-            sleep_until(succeeded_at + PROBE_INTERVAL).await;
+        let (confirmed_at, now) = (*monitor.confirmed_at(), Instant::now());
+        if monitor.is_working() && now < confirmed_at + PROBE_INTERVAL {
+            probing_since = None;
+            sleep_until(confirmed_at + PROBE_INTERVAL).await;
             continue;
         }
         // Even an overdue probe gets time to succeed, because the process may have been paused.
-        let deadline = (succeeded_at + limit).max(now + limit / 2);
+        // Consecutive probes share that time, or each of them would postpone the report.
+        let deadline = (confirmed_at + limit).max(*probing_since.get_or_insert(now) + limit / 2);
         let mut result = core.read(deadline).await;
-        if result.is_ok() && *monitor.succeeded_at() == succeeded_at {
+        if result.is_ok() && *monitor.confirmed_at() == confirmed_at {
             // The leader changed during the read.
             result = core.read(deadline).await;
         }
         match result {
             Ok(_) => continue,
             // A full queue throttles its callers. Turning them all away would overload the other nodes.
-            Err(ReadError::Overloaded(_)) => {}
-            Err(_) if monitor.succeeded_at().elapsed() < limit => {}
+            Err(ReadError::Overloaded(_)) => probing_since = None,
+            Err(_) if monitor.confirmed_at().elapsed() < limit => {}
             Err(_) => {
                 let failing = ReadHealth::Failing(core.read_failure_cause());
                 monitor.health.send_replace(failing);
+                probing_since = None;
             }
         }
         // Some errors are immediate.
@@ -125,5 +137,31 @@ impl Node {
             ReadHealth::Failing(reason) => Some(reason.clone()),
             ReadHealth::Starting | ReadHealth::Working => None,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_read_does_not_postpone_an_outage() {
+        let monitor = ReadMonitor::new(Duration::MAX);
+        let earlier = Instant::now();
+        let later = earlier + Duration::from_secs(1);
+        for (confirmed_at, newest) in [(earlier, earlier), (later, later), (earlier, later)] {
+            monitor.record_success(confirmed_at);
+            assert_eq!(*monitor.confirmed_at(), newest);
+        }
+    }
+
+    #[test]
+    fn read_that_waited_longer_than_the_limit_does_not_end_an_outage() {
+        for (limit, ends_outage) in [(Duration::ZERO, false), (Duration::MAX, true)] {
+            let monitor = ReadMonitor::new(limit);
+            monitor.health.send_replace(ReadHealth::Failing(String::new()));
+            monitor.record_success(Instant::now());
+            assert_eq!(monitor.is_working(), ends_outage);
+        }
     }
 }

@@ -67,9 +67,10 @@ impl Core {
     /// Returns a view with every write that any node acknowledged before this call.
     pub(super) async fn read(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let index = self.read_index(deadline).await?;
+        let confirmed_at = Instant::now();
         let view = Arc::clone(&self.views.borrow());
         if view.applied_index() >= Some(index) {
-            self.read_monitor.record_success();
+            self.read_monitor.record_success(confirmed_at);
             return Ok(view);
         }
         drop(view);
@@ -77,7 +78,7 @@ impl Core {
         let view = self.view_at(index, deadline).await?;
         // If one leader sent the index and another the entries, this node may be unable to read through either.
         if self.observed.leadership.borrow().leader == leader {
-            self.read_monitor.record_success();
+            self.read_monitor.record_success(confirmed_at);
         }
         Ok(view)
     }

@@ -156,6 +156,7 @@ impl Node {
             proposals_waiting: Semaphore::new(settings.proposals_waiting_max),
             proposals_waiting_bytes: Semaphore::new(settings.proposals_waiting_bytes_max),
             changing: tokio::sync::Mutex::default(),
+            read_monitor: ReadMonitor::new(settings.outage_limit()),
             settings,
             observed: observed.clone(),
             root_key_ids: std::sync::Mutex::new(RootKeyIds {
@@ -165,7 +166,6 @@ impl Node {
             feature_level,
             advertise,
             started_at: Instant::now(),
-            read_monitor: ReadMonitor::new(),
             links: std::sync::Mutex::new(Links::new(identity.node_id)),
             stalls: std::sync::Mutex::default(),
             disks,
