@@ -133,7 +133,7 @@ fn disagreements<'a>(samples: &[&'a Sample]) -> Vec<(&'a Sample, Duration)> {
         .collect()
 }
 
-/// Returns the longest part of a period in which no read succeeded. A node is right to stay ready while slow reads do.
+/// Returns the longest part of a period in which no read succeeded. A node may stay ready while it lags a little.
 fn longest_without_success(samples: &[&Sample], from: Moment, to: Moment) -> Moment {
     let successes = samples.iter().filter_map(|sample| sample.succeeded_at);
     let mut moments = Vec::from_iter(successes.filter(|at| (from..to).contains(at)).chain([from, to]));
