@@ -18,8 +18,6 @@ use tokio::task::{JoinHandle, JoinSet};
 /// The time between two samples of a node. Samples overlap while the node holds its calls.
 const INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_WITHIN: Duration = Duration::from_secs(1);
-/// How long a slow read is awaited. The node's own timeout for a call is no longer than this.
-const LATE_RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The running sampler, which also stops on drop.
 #[derive(Debug)]
@@ -96,7 +94,8 @@ async fn sample_node(node: Node, history: Arc<History>) -> Sample {
     };
     let (mut kms, clock) = (node.kms, Arc::clone(&history));
     let mut read = tokio::spawn(async move {
-        let response = tokio::time::timeout(LATE_RESPONSE_WITHIN, kms.list_keys(request)).await;
+        // A slower read does not justify readiness, because a node that lags so much must be unready.
+        let response = tokio::time::timeout(DISAGREEMENT_MAX, kms.list_keys(request)).await;
         matches!(response, Ok(Ok(_))).then(|| clock.now())
     });
     let timely = tokio::time::timeout(CALL_WITHIN, &mut read).await;
