@@ -29,6 +29,24 @@ def cause_of(call, **parameters):
     raise AssertionError("the call succeeded")
 
 
+def retried(call, **parameters):
+    """Makes a call whose first response is lost, and checks that the SDK's retry gets the same one."""
+    events, bodies = call.__self__.meta.events, []
+
+    def retry_once(response, **_):
+        bodies.append(response[0].content)
+        return 0 if len(bodies) == 1 else None
+
+    events.register("needs-retry", retry_once)
+    try:
+        result = call(**parameters)
+    finally:
+        events.unregister("needs-retry", retry_once)
+    first, second = bodies
+    assert first == second, bodies
+    return result
+
+
 def policy(*statements):
     return json.dumps({"Version": "2012-10-17", "Statement": list(statements)})
 

@@ -8,7 +8,7 @@ import json
 import sys
 
 import boto3
-from aws_calls import CLIENT, REFUSAL, allow, policy, refused
+from aws_calls import CLIENT, REFUSAL, allow, policy, refused, retried
 from waiting import until
 
 HERE, THERE = sys.argv[1], sys.argv[2]
@@ -387,6 +387,16 @@ def a_grant_to_an_account_leaves_it_to_that_accounts_policies():
     somebody.retire_grant(GrantToken=grant["GrantToken"])
 
 
+def a_retry_of_retire_grant_succeeds():
+    key, grantee = new_key()["Arn"], kms_of(user("retrying"))
+    principal = f"arn:aws:iam::{ACCOUNT}:user/retrying"
+    for kms, afterwards in (KMS, "NotFoundException"), (grantee, DENIED):
+        token = KMS.create_grant(KeyId=key, GranteePrincipal=principal, Operations=["RetireGrant"])["GrantToken"]
+        retried(kms.retire_grant, GrantToken=token)
+        assert KMS.list_grants(KeyId=key)["Grants"] == []
+        refused(afterwards, kms.retire_grant, GrantToken=token)
+
+
 def conditions_see_what_is_made_however_it_is_asked_for():
     shared = new_key(MultiRegion=True)["Arn"]
     limits = {"EncryptionContextSubset": {"a": "b"}}
@@ -500,6 +510,7 @@ PROMISES = [
     policies_are_simulated_by_the_code_that_decides,
     other_regions_decide_by_the_same_policies,
     a_grant_to_an_account_leaves_it_to_that_accounts_policies,
+    a_retry_of_retire_grant_succeeds,
     conditions_see_what_is_made_however_it_is_asked_for,
     transitive_tags_and_the_source_identity_last_through_a_chain_of_roles,
     a_session_with_a_long_managed_policy_is_good_in_other_regions,

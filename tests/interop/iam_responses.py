@@ -12,7 +12,7 @@ import boto3
 import botocore.auth
 import botocore.awsrequest
 import botocore.credentials
-from aws_calls import CLIENT, allow, policy, refused
+from aws_calls import CLIENT, allow, policy, refused, retried
 from botocore.config import Config
 
 (REGION,) = sys.argv[1:]
@@ -97,7 +97,7 @@ def service_linked_roles_are_created_protected_and_deleted():
     ]:
         refused("UnmodifiableEntity", call, **named, **more)
     refused("NoSuchEntity", IAM.get_service_linked_role_deletion_status, DeletionTaskId="task/unknown")
-    task = IAM.delete_service_linked_role(**named)["DeletionTaskId"]
+    task = retried(IAM.delete_service_linked_role, **named)["DeletionTaskId"]
     assert IAM.get_service_linked_role_deletion_status(DeletionTaskId=task)["Status"] == "SUCCEEDED"
     refused("NoSuchEntity", IAM.get_role, **named)
     IAM.create_role(RoleName="ordinary", AssumeRolePolicyDocument=TRUST)

@@ -43,6 +43,8 @@ pub enum Reason {
     NotAnOperator,
     /// Allowed: every caller may query its own identity.
     OwnIdentity,
+    /// Allowed: the request is a retry that changes nothing.
+    Retry,
     /// Denied: the request lists no resource. No operation builds such a request.
     NoResource,
 }
@@ -56,6 +58,7 @@ impl Reason {
             Self::AdministersAccount
                 | Self::OperatesRegion
                 | Self::OwnIdentity
+                | Self::Retry
                 | Self::Policies(Allowed(_) | AllowedAsRoot | AllowedByGrant)
         )
     }

@@ -236,6 +236,7 @@ impl Evaluation<'_> {
             (Caller::Operator(_), Resource::Region) => Reason::OperatesRegion,
             (Caller::Operator(_), _) => Reason::Operator,
             (_, Resource::Region) => Reason::NotAnOperator,
+            (_, Resource::RetiredGrant(_)) => Reason::Retry,
             (Caller::Session(session), _)
                 if session.via.is_some() && !is_allowed_for_services(self.request.action) =>
             {

@@ -168,6 +168,9 @@ pub enum Resource {
     /// A key that does not exist. It is evaluated like an existing key, so that an unauthorized caller cannot
     /// learn which keys exist.
     AbsentKey(KeyName),
+    /// A grant of this key that an earlier attempt of the same request has retired. The permission may have come
+    /// from the grant itself, so the retry needs only a valid caller.
+    RetiredGrant(KeyName),
     /// An alias itself, which need not exist. Used by the alias operations, and when a `KeyId` names an
     /// unknown alias.
     Alias(AccountId, AliasName),
@@ -193,7 +196,7 @@ impl Resource {
             | Self::Iam(account, _)
             | Self::Role(account, _) => Some(*account),
             Self::Key(resolved) => Some(resolved.name().account),
-            Self::AbsentKey(name) => Some(name.account),
+            Self::AbsentKey(name) | Self::RetiredGrant(name) => Some(name.account),
             Self::Region | Self::Caller => None,
         }
     }
@@ -204,7 +207,9 @@ impl Resource {
         match self {
             Self::Account(account) => format!("arn:aws:kms:{region}:{account}:*"),
             Self::Key(resolved) => resolved.arn.to_text(),
-            Self::AbsentKey(name) => format!("arn:aws:kms:{region}:{}:key/{}", name.account, name.key_id),
+            Self::AbsentKey(name) | Self::RetiredGrant(name) => {
+                format!("arn:aws:kms:{region}:{}:key/{}", name.account, name.key_id)
+            }
             Self::Alias(account, alias) => format!("arn:aws:kms:{region}:{account}:{alias}"),
             Self::Kmip(account, scope, Some(id)) => {
                 format!("arn:aws:kms:{region}:{account}:kmip/{scope}/{id}")
@@ -234,6 +239,7 @@ impl Resource {
             | Self::Iam(..)
             | Self::Kmip(..)
             | Self::Role(..)
+            | Self::RetiredGrant(_)
             | Self::Region
             | Self::Caller => {}
             Self::Key(resolved) => resolved.add_to(guard),
@@ -253,6 +259,7 @@ impl fmt::Display for Resource {
             Self::Account(account) => write!(f, "account {account}"),
             Self::Key(resolved) => write!(f, "{}", resolved.arn),
             Self::AbsentKey(name) => write!(f, "absent key {} of account {}", name.key_id, name.account),
+            Self::RetiredGrant(name) => write!(f, "a retired grant of key {}", name.key_id),
             Self::Alias(account, alias) => write!(f, "{alias} of account {account}"),
             Self::Kmip(account, scope, _) => write!(f, "KMIP scope {scope} of account {account}"),
             Self::Iam(_, arn) | Self::Role(_, arn) => f.write_str(arn),

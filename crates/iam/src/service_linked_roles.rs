@@ -135,9 +135,15 @@ pub(crate) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
         *row = row.ended();
         Ok(())
     });
-    let role = deleted.await?.allowed.row;
+    let deleted = deleted.await?;
+    let role = match deleted.is_repeated {
+        true => deleted
+            .state()
+            .deleted_iam_named(iam.account(), target.kind, target.name),
+        false => deleted.allowed.row.as_ref(),
+    };
     let role = role.ok_or_else(|| iam.not_found(target))?;
-    Ok(ResponseValue::one("DeletionTaskId", task_id(&role)))
+    Ok(ResponseValue::one("DeletionTaskId", task_id(role)))
 }
 
 pub(crate) async fn deletion_status(iam: &Iam) -> Result<ResponseValue, OperationError> {

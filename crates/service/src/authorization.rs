@@ -10,6 +10,7 @@ use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request
 use kms_domain::key_states::check_state;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
     AccountId, AliasName, EncryptionContext, GrantId, KeyArn, KeyId, KeyReference, KmipScope, MaterialId,
@@ -361,15 +362,23 @@ impl<'a> Authorizer<'a> {
         }
     }
 
-    /// Authorizes RetireGrant for a grant and returns its key.
-    pub fn key_of_grant(&self, key: KeyName, id: &GrantId) -> Result<AuthorizedKey, OperationError> {
+    /// Authorizes RetireGrant for a grant, which an earlier attempt of `request` may already have deleted.
+    pub fn grant_to_retire(
+        &self,
+        key: KeyName,
+        id: &GrantId,
+        request: &RequestKey,
+    ) -> Result<Authorized, OperationError> {
+        if let Some(Ok(_)) = self.state.cached_reply(self.call.principal(), request) {
+            return self.authorize(Resource::RetiredGrant(key));
+        }
         let arn = self
             .state
             .key_arn(&key)
             .ok_or_else(|| KmsError::Bootstrap("this region has not been bootstrapped".into()))?;
         let resolved = self.state.resolve(key.account, &KeyReference::KeyArn(arn));
         match (resolved, self.state.grant(&key, id)) {
-            (Ok(resolved), Some(grant)) => self.resolved(resolved, Some(grant)),
+            (Ok(resolved), Some(grant)) => Ok(self.resolved(resolved, Some(grant))?.allowed),
             _ => {
                 self.authorize(Resource::AbsentKey(key))?;
                 Err(KmsError::NotFound(format!("Grant ID {id} not found")).into())

@@ -43,7 +43,7 @@ impl ChangeTarget for AuthorizedKey {
 /// Authorizes an account or an alias, so it identifies no existing key.
 impl ChangeTarget for Authorized {}
 
-/// Authorizes an alias, and names the key that it points to.
+/// Authorizes an alias or a grant, and names its key.
 impl ChangeTarget for (Authorized, Option<KeyName>) {
     fn changed_key(&self) -> Option<KeyName> {
         self.1

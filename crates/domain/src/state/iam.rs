@@ -17,6 +17,21 @@ impl State {
         self.iam_resources.get(id)
     }
 
+    /// Finds the newest deleted resource that had this name, ignoring case. This reads every IAM resource, because
+    /// the deleted ones have no index.
+    pub fn deleted_iam_named(
+        &self,
+        account: AccountId,
+        kind: IamKind,
+        name: &str,
+    ) -> Option<&Arc<IamResource>> {
+        self.iam_resources
+            .values()
+            .filter(|row| row.deleted && row.account == account && row.id.kind() == kind)
+            .filter(|row| row.name.eq_ignore_ascii_case(name))
+            .max_by_key(|row| row.creation_date)
+    }
+
     /// The number of IAM resources, including deleted ones.
     pub fn iam_row_count(&self) -> usize {
         self.iam_resources.len()

@@ -8,6 +8,7 @@ use kms_domain::vocabulary::{GrantId, KeyReference};
 use kms_domain::{Command, KmsError};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
+use kms_service::change::{AuthorizedChange, request_key};
 use kms_service::validation::{malformed_key_reference, stop_if_dry_run};
 use kms_service::{Call, Service};
 
@@ -18,14 +19,18 @@ pub(crate) async fn retire_grant(
     request: v1::RetireGrantRequest,
 ) -> Result<v1::RetireGrantResponse, OperationError> {
     let (key, id) = grant_to_retire(service, &request)?;
+    let request_key = request_key(call, &request);
     service
-        .change(
+        .change_as(
             call,
-            &request,
-            |authorizer| authorizer.key_of_grant(key, &id),
-            |allowed| {
+            request_key.clone(),
+            |authorizer| Ok((authorizer.grant_to_retire(key, &id, &request_key)?, Some(key))),
+            |(allowed, _)| {
                 stop_if_dry_run(request.dry_run)?;
-                Ok(allowed.to_change(Command::EndGrant(EndGrant { key, id })))
+                Ok(AuthorizedChange::new(
+                    allowed,
+                    Command::EndGrant(EndGrant { key, id }),
+                ))
             },
         )
         .await?;

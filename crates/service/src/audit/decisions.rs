@@ -47,6 +47,7 @@ fn describe(reason: &Reason) -> String {
         Reason::Operator => "refused: operators have no rights on keys".into(),
         Reason::NotAnOperator => "refused: the region is for operators".into(),
         Reason::OwnIdentity => "everybody may know who it is".into(),
+        Reason::Retry => "an earlier attempt of this request was allowed".into(),
         Reason::NoResource => "refused: nothing is named".into(),
     }
 }

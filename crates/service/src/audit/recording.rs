@@ -419,7 +419,7 @@ fn resource_of<'a>(
     let mut arn = resource.arn(region);
     arn.truncate(clip(&arn).len());
     let kind = match resource {
-        Resource::Key(_) | Resource::AbsentKey(_) => "AWS::KMS::Key",
+        Resource::Key(_) | Resource::AbsentKey(_) | Resource::RetiredGrant(_) => "AWS::KMS::Key",
         Resource::Alias(..) => "AWS::KMS::Alias",
         Resource::Kmip(..) => "AWS::KMS::KmipObject",
         Resource::Role(..) => "AWS::IAM::Role",
