@@ -197,6 +197,50 @@ async fn failover_during_rotation_completes_it_with_same_material() -> anyhow::R
     scenario.end().await
 }
 
+/// The successor has material that the third region lacks, and the third region has the newer record. The successor
+/// can take the role only after the third region has claimed it too.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failover_to_former_primary_with_unreplicated_material_finishes() -> anyhow::Result<()> {
+    let scenario = Scenario::new("second-loss", SUCCESSOR, &[LOST, THIRD]).await?;
+    let cluster = &scenario.cluster;
+    scenario.links.cut_off(SUCCESSOR);
+    let rotated = rotate_now(&mut scenario.kms(SUCCESSOR), &scenario.key).await;
+    assert!(rotated.is_err(), "no region could confirm the rotation");
+    assert_eq!(
+        materials(&mut scenario.kms(SUCCESSOR), &scenario.key)
+            .await?
+            .len(),
+        2
+    );
+    let promote = [
+        "promote",
+        "--lost",
+        SUCCESSOR,
+        "--to",
+        LOST,
+        "--although-it-answers",
+        "--yes",
+    ];
+    disaster(cluster, LOST, &promote)?;
+    for (from, to) in [(SUCCESSOR, THIRD), (THIRD, SUCCESSOR)] {
+        scenario
+            .links
+            .from_to(from, to)?
+            .iter()
+            .for_each(FaultProxy::repair);
+    }
+    for region in [THIRD, SUCCESSOR] {
+        until("the former primary's region to return", SETTLED, || async {
+            let status = disaster(cluster, region, &["status"])?;
+            anyhow::ensure!(status["Losses"]["Regions"][0]["Returned"] == true, "{status}");
+            Ok(())
+        })
+        .await?;
+    }
+    scenario.fail_over().await?;
+    scenario.end().await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Result<()> {

@@ -11,6 +11,7 @@ use kms_domain::model::command::{SettleLoss, TakeHomes};
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::recovery::Loss;
+use kms_domain::state::ClaimStatus;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, State};
 use tokio::time::Instant;
@@ -26,9 +27,42 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often all keys and identities are scanned while a lost region has not returned.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long a region waits for the regions before it, once their claims have stopped changing its orphans.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The orphans that a region has not claimed, because a region before it in the failover order has not settled.
+///
+/// Waiting only saves messages, and it must end. An earlier region may be unable to settle until this one claims: a
+/// former primary follows no newer record until a claimant has accepted its unreplicated key material.
+struct WaitingOrphans {
+    generation: u64,
+    orphans: Vec<(KeyName, ClaimStatus)>,
+    listed_at: Instant,
+}
+
+impl WaitingOrphans {
+    fn list(state: &State) -> Self {
+        let orphans = state.orphans_to_claim();
+        Self {
+            generation: state.generation(),
+            orphans: orphans.map(|key| (key.name, state.claim_status(key))).collect(),
+            listed_at: Instant::now(),
+        }
+    }
+
+    /// Lists the orphans again after each [`STALL_TIMEOUT`], and returns true if none has changed in that time.
+    fn detect_stall(&mut self, state: &State) -> bool {
+        if self.listed_at.elapsed() < STALL_TIMEOUT {
+            return false;
+        }
+        let earlier = std::mem::replace(self, Self::list(state));
+        self.generation == earlier.generation && self.orphans == earlier.orphans
+    }
+}
+
 /// Runs the failover work while this node leads, until cancelled.
 pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: CancellationToken) {
-    let (mut keys_scanned, mut homes_scanned) = (None, None);
+    let (mut keys_scanned, mut homes_scanned, mut waiting) = (None, None, None);
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -41,7 +75,12 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         lift_fence(&shared, &state).await;
         record_returns(&shared, &state).await;
         let mut keys = BTreeSet::new();
-        if is_next(&shared, &state) {
+        if is_next(&shared, &state)
+            || waiting
+                .get_or_insert_with(|| WaitingOrphans::list(&state))
+                .detect_stall(&state)
+        {
+            waiting = None;
             keys.extend(state.orphans_to_claim().map(|key| key.name));
         }
         // Scan the keys after each new resolution, and periodically.
