@@ -40,7 +40,8 @@ arguments.add_argument("region")
 arguments.add_argument("endpoints", nargs="+")
 ARGUMENTS = arguments.parse_args()
 # Where nodes die an administrator repeats its call, as SDKs do, and a request that nobody could decide counts for nothing.
-PATIENT = CLIENT.merge(Config(retries={"total_max_attempts": 10})) if ARGUMENTS.nodes_die else CLIENT
+# The standard mode has short delays and a retry quota, so it can give up before a node has restarted.
+PATIENT = CLIENT.merge(Config(retries={"mode": "legacy", "total_max_attempts": 10})) if ARGUMENTS.nodes_die else CLIENT
 
 SESSION = boto3.Session(profile_name=f"concord-{ARGUMENTS.region}")
 ACCOUNT = SESSION.client("sts", config=PATIENT).get_caller_identity()["Account"]
