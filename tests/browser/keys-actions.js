@@ -37,11 +37,19 @@ export async function keyAction(page, name) {
   await page.getByRole("menuitem", { name, exact: true }).click();
 }
 
+/**
+ * Waits until the dialog has left the page, and the page has refreshed. A dialog loses its role as soon as it closes,
+ * but the refresh starts only with the later `close` event, which also removes the element.
+ */
+async function dialogRemoved(page) {
+  await page.locator("dialog").waitFor({ state: "detached" });
+  await settled(page);
+}
+
 /** Submits the open dialog, and waits until it has closed. */
 export async function submit(page, name) {
   await button(dialog(page), name).click();
-  await dialog(page).waitFor({ state: "detached" });
-  await settled(page);
+  await dialogRemoved(page);
 }
 
 /** Adds a row to the only editor of pairs in `scope`. */
@@ -135,8 +143,7 @@ export async function typeInto(target, text) {
 /** Like `submit`, without the mouse. */
 export async function submitByKeyboard(page, name) {
   await press(button(dialog(page), name));
-  await page.locator("dialog").waitFor({ state: "detached" });
-  await settled(page);
+  await dialogRemoved(page);
 }
 
 /** Reads the environment variables that the page shows for a new access key. */
