@@ -70,6 +70,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         }
         let state = shared.region.state();
         if state.generation() == 0 || !shared.region.leads() {
+            waiting = None;
             continue;
         }
         lift_fence(&shared, &state).await;
