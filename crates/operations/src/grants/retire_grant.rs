@@ -18,7 +18,7 @@ pub(crate) async fn retire_grant(
     call: &Call,
     request: v1::RetireGrantRequest,
 ) -> Result<v1::RetireGrantResponse, OperationError> {
-    let (key, id) = grant_to_retire(service, &request)?;
+    let (key, id) = parse_grant(service, &request)?;
     let request_key = request_key(call, &request);
     service
         .change_as(
@@ -37,7 +37,7 @@ pub(crate) async fn retire_grant(
     Ok(v1::RetireGrantResponse {})
 }
 
-fn grant_to_retire(
+fn parse_grant(
     service: &Service,
     request: &v1::RetireGrantRequest,
 ) -> Result<(KeyName, GrantId), OperationError> {
