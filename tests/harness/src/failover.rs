@@ -21,19 +21,24 @@ pub fn disaster(cluster: &Cluster, region: &str, arguments: &[&str]) -> anyhow::
     Ok(serde_json::from_str(&cluster.kmsctl(&command)?)?)
 }
 
-/// Kills [`LOST`] and fails over to [`SUCCESSOR`].
-pub fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
-    cluster.kill_all(&cluster.nodes_of(LOST))?;
-    let promote = [
+/// Fails over from `lost` to `successor`, even if `lost` still answers.
+pub fn promote(cluster: &Cluster, lost: &str, successor: &str) -> anyhow::Result<Value> {
+    let arguments = [
         "promote",
         "--lost",
-        LOST,
+        lost,
         "--to",
-        SUCCESSOR,
+        successor,
         "--yes",
         "--although-it-answers",
     ];
-    disaster(cluster, SUCCESSOR, &promote)
+    disaster(cluster, successor, &arguments)
+}
+
+/// Kills [`LOST`] and fails over to [`SUCCESSOR`].
+pub fn kill_and_promote(cluster: &Cluster) -> anyhow::Result<Value> {
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+    promote(cluster, LOST, SUCCESSOR)
 }
 
 /// Returns a key's primary region as `region` reports it.

@@ -5,7 +5,7 @@ use kms_crypto::symmetric::CiphertextHeader;
 use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate};
 use kms_harness::client::{Kms, exception};
 use kms_harness::crypto_calls::{create, external, random_bytes};
-use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary};
+use kms_harness::failover::{LOST, SUCCESSOR, THIRD, disaster, kill_and_promote, primary, promote};
 use kms_harness::fault_proxy::FaultProxy;
 use kms_harness::imports::{NEW, import_as, import_material, materials, rotate_now};
 use kms_harness::interop::Peer;
@@ -212,16 +212,7 @@ async fn failover_to_former_primary_with_unreplicated_material_finishes() -> any
             .len(),
         2
     );
-    let promote = [
-        "promote",
-        "--lost",
-        SUCCESSOR,
-        "--to",
-        LOST,
-        "--although-it-answers",
-        "--yes",
-    ];
-    disaster(cluster, LOST, &promote)?;
+    promote(cluster, SUCCESSOR, LOST)?;
     for (from, to) in [(SUCCESSOR, THIRD), (THIRD, SUCCESSOR)] {
         scenario
             .links
@@ -288,16 +279,7 @@ async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::
         .await?;
     }
     scenario.links.cut_off(LOST);
-    let promote = [
-        "promote",
-        "--lost",
-        LOST,
-        "--to",
-        SUCCESSOR,
-        "--although-it-answers",
-        "--yes",
-    ];
-    disaster(&scenario.cluster, SUCCESSOR, &promote)?;
+    promote(&scenario.cluster, LOST, SUCCESSOR)?;
     rotate_now(&mut scenario.kms(SUCCESSOR), &scenario.key).await?;
     let rotated = scenario.newest_material(SUCCESSOR).await?;
     scenario.encrypts_with(SUCCESSOR, &rotated).await?;
