@@ -232,3 +232,6 @@ pub const PEER_ALIASES_LEVEL: u32 = 13;
 
 /// Keys can be adopted from a previous KMS with their ids.
 pub const ADOPTION_LEVEL: u32 = 13;
+
+/// A failover does not generate the user of an access key again if the lost home has deleted or renamed it.
+pub const GENERATED_USERS_LEVEL: u32 = 13;

@@ -1,13 +1,14 @@
 //! The integrity rules of users, groups, roles, managed policies and grants.
 
 use super::test_region::{START, TestRegion, material};
-use crate::feature_level::IAM_LEVEL;
+use crate::feature_level::{GENERATED_USERS_LEVEL, IAM_LEVEL};
 use crate::model::command::{CreateAccessKey, CreateAccount, EndGrant, RaiseFeatureLevel};
 use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use crate::model::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
 use crate::model::key::KeyName;
+use crate::multi_region::identities::legacy_users::LegacyUsers;
 use crate::vocabulary::{AccessKeyId, AccountId, EncryptionContext, GrantId, GrantOperation, IamId, IamKind};
-use crate::{Command, KmsError, Reply};
+use crate::{Changes, Command, KmsError, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn account() -> AccountId {
@@ -199,6 +200,41 @@ fn access_keys_from_before_iam_get_administrator_users() {
     for number in [6, 7] {
         let created = region.run(access_key(number, "bob"));
         assert_eq!(created.is_ok(), number == 6, "a user has two access keys");
+    }
+}
+
+#[test]
+fn stale_access_keys_keep_their_deleted_or_renamed_user() {
+    let renamed = |user: &IamResource| IamResource {
+        name: "reader".into(),
+        attached_policies: BTreeSet::new(),
+        ..user.clone()
+    };
+    for change in [IamResource::ended, renamed] {
+        let mut region = region_at(1);
+        for number in [1, 2] {
+            region.run(access_key(number, "app")).expect("created");
+        }
+        let stale = region.state.clone();
+        raise(&mut region, GENERATED_USERS_LEVEL);
+        for key in stale.access_keys() {
+            region.run(Command::DeleteAccessKey(key.id)).expect("deleted");
+        }
+        let user = change(
+            region
+                .state
+                .iam_named(account(), IamKind::User, "app")
+                .expect("a user"),
+        );
+        let user = put(&mut region, &user).expect("changed");
+        // The user's id derives from only one of the two keys.
+        for key in stale.access_keys() {
+            let (mut state, mut changes) = (region.state.clone(), Changes::none());
+            LegacyUsers::new(&state, &user.home).give_to(&mut changes, key);
+            state.write(changes.into_parts().0);
+            assert_eq!(state.access_key(&key.id).expect("a row").user, Some(user.id));
+            assert_eq!(**state.iam_resource(&user.id).expect("a row"), user);
+        }
     }
 }
 

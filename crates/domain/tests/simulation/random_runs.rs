@@ -66,6 +66,16 @@ fn regression_seeds_reproduce_their_histories_and_converge() {
     }
 }
 
+/// A home region generates a user for an access key, and deletes both. Only the user's deletion reaches the successor.
+#[test]
+fn failover_does_not_generate_a_deleted_user_again() {
+    let id = "AIDARUZOAWLK3Q7L5NZFA".parse().unwrap();
+    for region in &run(6_699, Levels::of_seed(6_699)).regions {
+        let user = region.state.iam_resource(&id);
+        assert!(user.expect("the seed has the same history").deleted);
+    }
+}
+
 /// Runs one seed until it has converged. A run that upgrades converges twice: with the mixed levels that it
 /// has reached, and after all regions were raised to the last level.
 pub(super) fn run(seed: u64, levels: Levels) -> World {

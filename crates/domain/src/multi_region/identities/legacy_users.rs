@@ -5,6 +5,7 @@
 //! which the account's administrators can then change.
 
 use super::home_row::change_home_row;
+use crate::feature_level::GENERATED_USERS_LEVEL;
 use crate::model::iam::{ADMINISTRATOR_ACCESS, IamResource};
 use crate::model::identity::{AccessKey, AccessKeyStatus};
 use crate::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal, RegionName, Timestamp};
@@ -17,12 +18,18 @@ pub(crate) struct LegacyUsers<'a> {
     state: &'a State,
     home: &'a RegionName,
     created: BTreeMap<(AccountId, String), IamId>,
+    /// The users that earlier commands generated, by their original ARN. It is filled on first use.
+    earlier: Option<BTreeMap<String, IamId>>,
 }
 
 impl<'a> LegacyUsers<'a> {
     pub(crate) fn new(state: &'a State, home: &'a RegionName) -> Self {
-        let created = BTreeMap::new();
-        Self { state, home, created }
+        Self {
+            state,
+            home,
+            created: BTreeMap::new(),
+            earlier: None,
+        }
     }
 
     /// Returns the user that `principal` names, and generates it if it does not exist.
@@ -33,12 +40,10 @@ impl<'a> LegacyUsers<'a> {
         access_key: &AccessKeyId,
         now: Timestamp,
     ) -> IamId {
-        let name = principal.arn().rsplit_once('/').map_or("", |(_, name)| name);
-        let account = principal.account();
-        let mut alike = self.state.iam_named_alike(account, IamKind::User, name);
-        if let Some(user) = alike.find(|user| user.name == name) {
-            return user.id;
+        if let Some(id) = named_user(self.state, principal) {
+            return id;
         }
+        let (account, name) = (principal.account(), user_name(principal));
         let named = (account, name.to_owned());
         if let Some(id) = self.created.get(&named) {
             return *id;
@@ -57,7 +62,9 @@ impl<'a> LegacyUsers<'a> {
 
     /// Links an access key to its user, and writes it with this region as its home.
     pub(crate) fn give_to(&mut self, changes: &mut Changes, row: &AccessKey) {
-        let user = self.of(changes, &row.principal, &row.id, row.creation_date);
+        let user = self
+            .existing_user(row)
+            .unwrap_or_else(|| self.of(changes, &row.principal, &row.id, row.creation_date));
         let row = AccessKey {
             user: Some(user),
             revision: row.revision.saturating_add(1),
@@ -65,6 +72,38 @@ impl<'a> LegacyUsers<'a> {
         };
         change_home_row(self.state, changes, row);
     }
+
+    /// Returns the user to which a lost home has already linked an access key, even if it was deleted or renamed
+    /// since. The user's row can arrive without the key's. Generating it again would restore an administrator.
+    fn existing_user(&mut self, row: &AccessKey) -> Option<IamId> {
+        let state = self.state;
+        if !state.has_level(GENERATED_USERS_LEVEL) {
+            return None;
+        }
+        let generated_for = |key: &AccessKey| Some(state.iam_resource(&IamId::of_access_key(&key.id))?.id);
+        if let Some(id) = generated_for(row).or_else(|| named_user(state, &row.principal)) {
+            return Some(id);
+        }
+        // The user may have been generated for another of its access keys.
+        let earlier = self.earlier.get_or_insert_with(|| {
+            state
+                .access_keys()
+                .filter_map(|key| generated_for(key).map(|id| (key.principal.arn().to_owned(), id)))
+                .collect()
+        });
+        earlier.get(row.principal.arn()).copied()
+    }
+}
+
+fn user_name(principal: &Principal) -> &str {
+    principal.arn().rsplit_once('/').map_or("", |(_, name)| name)
+}
+
+/// Returns the user that now has the name of `principal`.
+fn named_user(state: &State, principal: &Principal) -> Option<IamId> {
+    let name = user_name(principal);
+    let mut alike = state.iam_named_alike(principal.account(), IamKind::User, name);
+    alike.find(|user| user.name == name).map(|user| user.id)
 }
 
 /// Whether an access key has no user and is not deleted.
