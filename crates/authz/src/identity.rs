@@ -131,8 +131,7 @@ impl<'s> Identity<'s> {
     /// because a key policy may refer to that user, and adds the AdministratorAccess policy.
     pub(crate) fn resolve_administrator(mut self, state: &'s State, caller: &Caller) -> Self {
         if let (None, Caller::Administrator(principal)) = (self.user, caller) {
-            let (_, name) = principal.arn().rsplit_once('/').unwrap_or_default();
-            let user = state.iam_named(principal.account(), IamKind::User, name);
+            let user = state.iam_named(principal.account(), IamKind::User, principal.name());
             self.user = user.map(|user| &**user);
         }
         self.with_administrator_policy()

@@ -32,6 +32,12 @@ impl State {
             .max_by_key(|row| row.creation_date)
     }
 
+    /// The users whose ids could derive from an access key, with that key's id. This includes deleted users, and
+    /// reads every IAM resource.
+    pub(crate) fn generated_users(&self) -> impl Iterator<Item = (&Arc<IamResource>, AccessKeyId)> {
+        (self.iam_resources.values()).filter_map(|user| Some((user, user.id.access_key()?)))
+    }
+
     /// The number of IAM resources, including deleted ones.
     pub fn iam_row_count(&self) -> usize {
         self.iam_resources.len()
@@ -128,10 +134,7 @@ impl State {
     pub fn principal_of(&self, access_key: &AccessKey) -> Principal {
         let named = &access_key.principal;
         let user = access_key.user.and_then(|user| self.iam_resource(&user));
-        let renamed = user.filter(|user| {
-            let (_, name) = named.arn().rsplit_once('/').unwrap_or_default();
-            user.path != "/" || user.name != name
-        });
+        let renamed = user.filter(|user| user.path != "/" || user.name != named.name());
         let renamed = renamed.and_then(|user| user.arn().parse().ok());
         renamed.unwrap_or_else(|| named.clone())
     }

@@ -6,6 +6,7 @@ use crate::model::command::{CreateAccessKey, CreateAccount, EndGrant, RaiseFeatu
 use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use crate::model::iam::{ADMINISTRATOR_ACCESS, IamResource, PolicyVersion};
 use crate::model::key::KeyName;
+use crate::multi_region::identities::home_row::change_home_row;
 use crate::multi_region::identities::legacy_users::LegacyUsers;
 use crate::vocabulary::{AccessKeyId, AccountId, EncryptionContext, GrantId, GrantOperation, IamId, IamKind};
 use crate::{Changes, Command, KmsError, Reply};
@@ -235,6 +236,30 @@ fn stale_access_keys_keep_their_deleted_or_renamed_user() {
             assert_eq!(state.access_key(&key.id).expect("a row").user, Some(user.id));
             assert_eq!(**state.iam_resource(&user.id).expect("a row"), user);
         }
+    }
+}
+
+#[test]
+fn stale_second_access_key_keeps_its_deleted_user_without_the_first_key() {
+    for is_name_reused in [false, true] {
+        let mut home = region_at(1);
+        home.run(access_key(2, "app")).expect("created");
+        let stale = home.state.access_keys().next().expect("a key").clone();
+        let deleted = IamResource {
+            id: IamId::of_access_key(&AccessKeyId::from_random([1; 10])),
+            ..new(IamKind::User, 1, "app").ended()
+        };
+        let (mut state, mut arrived) = (region_at(GENERATED_USERS_LEVEL).state, Changes::none());
+        change_home_row(&state, &mut arrived, deleted.clone());
+        if is_name_reused {
+            change_home_row(&state, &mut arrived, new(IamKind::User, 3, "app"));
+        }
+        state.write(arrived.into_parts().0);
+
+        let mut changes = Changes::none();
+        LegacyUsers::new(&state, &deleted.home).give_to(&mut changes, &stale);
+        state.write(changes.into_parts().0);
+        assert_eq!(state.access_key(&stale.id).expect("a row").user, Some(deleted.id));
     }
 }
 

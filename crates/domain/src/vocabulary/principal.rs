@@ -23,6 +23,11 @@ impl Principal {
     pub fn arn(&self) -> &str {
         &self.arn
     }
+
+    /// The name of the user, role or session, without its path. It is empty for an account's root.
+    pub fn name(&self) -> &str {
+        self.arn.rsplit_once('/').map_or("", |(_, name)| name)
+    }
 }
 
 impl FromStr for Principal {

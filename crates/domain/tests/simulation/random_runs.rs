@@ -70,7 +70,7 @@ fn regression_seeds_reproduce_their_histories_and_converge() {
 #[test]
 fn failover_does_not_generate_a_deleted_user_again() {
     let id = "AIDARUZOAWLK3Q7L5NZFA".parse().unwrap();
-    for region in &run(6_699, Levels::of_seed(6_699)).regions {
+    for region in &run(6_699, Levels::Range { first: 4, last: 13 }).regions {
         let user = region.state.iam_resource(&id);
         assert!(user.expect("the seed has the same history").deleted);
     }

@@ -12,14 +12,16 @@ use crate::vocabulary::{AccessKeyId, AccountId, IamId, IamKind, Principal, Regio
 use crate::{Changes, State};
 use std::collections::BTreeMap;
 
+type UsersByName = BTreeMap<(AccountId, String), IamId>;
+
 /// Finds or generates the users of access keys. It remembers those that the current command has generated,
 /// because they are not in the state yet.
 pub(crate) struct LegacyUsers<'a> {
     state: &'a State,
     home: &'a RegionName,
-    created: BTreeMap<(AccountId, String), IamId>,
-    /// The users that earlier commands generated, by their original ARN. It is filled on first use.
-    earlier: Option<BTreeMap<String, IamId>>,
+    created: UsersByName,
+    /// The users that earlier commands generated. It is filled on first use.
+    earlier: Option<UsersByName>,
 }
 
 impl<'a> LegacyUsers<'a> {
@@ -40,10 +42,11 @@ impl<'a> LegacyUsers<'a> {
         access_key: &AccessKeyId,
         now: Timestamp,
     ) -> IamId {
-        if let Some(id) = named_user(self.state, principal) {
-            return id;
+        let (account, name) = (principal.account(), principal.name());
+        let mut alike = self.state.iam_named_alike(account, IamKind::User, name);
+        if let Some(user) = alike.find(|user| user.name == name) {
+            return user.id;
         }
-        let (account, name) = (principal.account(), user_name(principal));
         let named = (account, name.to_owned());
         if let Some(id) = self.created.get(&named) {
             return *id;
@@ -80,30 +83,27 @@ impl<'a> LegacyUsers<'a> {
         if !state.has_level(GENERATED_USERS_LEVEL) {
             return None;
         }
-        let generated_for = |key: &AccessKey| Some(state.iam_resource(&IamId::of_access_key(&key.id))?.id);
-        if let Some(id) = generated_for(row).or_else(|| named_user(state, &row.principal)) {
-            return Some(id);
+        if let Some(user) = state.iam_resource(&IamId::of_access_key(&row.id)) {
+            return Some(user.id);
         }
         // The user may have been generated for another of its access keys.
-        let earlier = self.earlier.get_or_insert_with(|| {
-            state
-                .access_keys()
-                .filter_map(|key| generated_for(key).map(|id| (key.principal.arn().to_owned(), id)))
-                .collect()
-        });
-        earlier.get(row.principal.arn()).copied()
+        let earlier = self.earlier.get_or_insert_with(|| first_generated_users(state));
+        let name = (row.principal.account(), row.principal.name().to_owned());
+        earlier.get(&name).copied()
     }
 }
 
-fn user_name(principal: &Principal) -> &str {
-    principal.arn().rsplit_once('/').map_or("", |(_, name)| name)
-}
-
-/// Returns the user that now has the name of `principal`.
-fn named_user(state: &State, principal: &Principal) -> Option<IamId> {
-    let name = user_name(principal);
-    let mut alike = state.iam_named_alike(principal.account(), IamKind::User, name);
-    alike.find(|user| user.name == name).map(|user| user.id)
+/// Returns the oldest user that was generated under each name. A user's access key keeps the original name. If that
+/// key has not arrived here, the user's last name is used.
+fn first_generated_users(state: &State) -> UsersByName {
+    let mut users: Vec<_> = state.generated_users().collect();
+    users.sort_by_key(|(user, _)| user.creation_date);
+    let mut first = UsersByName::new();
+    for (user, key) in users {
+        let name = (state.access_key(&key)).map_or(user.name.as_str(), |key| key.principal.name());
+        first.entry((user.account, name.to_owned())).or_insert(user.id);
+    }
+    first
 }
 
 /// Whether an access key has no user and is not deleted.
