@@ -21,7 +21,7 @@ jobs:
           - { architecture: x86_64, runner: ubuntu-24.04 }
           - { architecture: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
         with:
