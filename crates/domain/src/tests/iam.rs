@@ -241,18 +241,26 @@ fn stale_access_keys_keep_their_deleted_or_renamed_user() {
 
 #[test]
 fn stale_second_access_key_keeps_its_deleted_user_without_the_first_key() {
-    for is_name_reused in [false, true] {
+    let generated = |number| IamId::of_access_key(&AccessKeyId::from_random([number; 10]));
+    let ordinary = new(IamKind::User, 3, "app");
+    // A later user may have taken the name. Of the generated ids, one sorts before the deleted user's.
+    for later_id in [None, Some(ordinary.id), Some(generated(0)), Some(generated(3))] {
         let mut home = region_at(1);
         home.run(access_key(2, "app")).expect("created");
         let stale = home.state.access_keys().next().expect("a key").clone();
         let deleted = IamResource {
-            id: IamId::of_access_key(&AccessKeyId::from_random([1; 10])),
+            id: generated(1),
             ..new(IamKind::User, 1, "app").ended()
         };
         let (mut state, mut arrived) = (region_at(GENERATED_USERS_LEVEL).state, Changes::none());
         change_home_row(&state, &mut arrived, deleted.clone());
-        if is_name_reused {
-            change_home_row(&state, &mut arrived, new(IamKind::User, 3, "app"));
+        if let Some(id) = later_id {
+            let later = IamResource {
+                id,
+                creation_date: START.plus_days(1),
+                ..ordinary.clone()
+            };
+            change_home_row(&state, &mut arrived, later);
         }
         state.write(arrived.into_parts().0);
 

@@ -94,7 +94,7 @@ impl<'a> LegacyUsers<'a> {
 }
 
 /// Returns the oldest user that was generated under each name. A user's access key keeps the original name. If that
-/// key has not arrived here, the user's last name is used.
+/// key has not arrived here, the user's most recent name is used.
 fn first_generated_users(state: &State) -> UsersByName {
     let mut users: Vec<_> = state.generated_users().collect();
     users.sort_by_key(|(user, _)| user.creation_date);
