@@ -212,6 +212,7 @@ async fn minority_with_the_leader_is_unready_and_fails_fast() -> anyhow::Result<
 
 /// No node can connect to the leader; the leader can connect to none; each follower lacks one direction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn followers_serve_when_leader_is_connected_one_way() -> anyhow::Result<()> {
     isolated(3, async || {
         survives_patterns(3, &["ba,ca", "ab,ac", "ab,ca"]).await
