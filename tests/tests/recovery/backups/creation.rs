@@ -48,8 +48,12 @@ async fn missing_backup_folder_is_created_only_if_allowed() -> anyhow::Result<()
     };
     let folder = keep_backups(&cluster, &node, "create_folder = false")?;
     logged("backup.create_folder is false").await?;
+    let age_s = until("the age of the backups to be measured", SETTLED, || async {
+        gauge(&cluster, &node, "kms_backup_age_seconds")
+    })
+    .await?;
+    assert!(age_s.is_infinite());
     assert!(!folder.exists());
-    assert!(gauge(&cluster, &node, "kms_backup_age_seconds")?.is_infinite());
     let error = check().unwrap_err().to_string();
     assert!(error.contains("backup.create_folder is false"), "{error}");
 
