@@ -8,6 +8,9 @@ mod freezing;
 pub use freezing::{Stall, Stalled};
 
 use anyhow::Context;
+use nix::errno::Errno;
+use nix::fcntl::posix_fallocate;
+use nix::sys::statvfs::fstatvfs;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -18,6 +21,10 @@ use std::time::Duration;
 
 /// The default file system size, in MiB.
 const SIZE_MIB: u64 = 512;
+
+/// How much of a disk's available space a [`Filler`] takes by writing. It allocates the rest without writing it,
+/// because a node's syncs would wait behind that data, and the node would rightly report a stalled disk.
+const WRITTEN_BYTES: u64 = 16 << 20;
 
 /// An ext4 file system in a file, mounted on a folder. Unmounted when dropped.
 #[derive(Debug)]
@@ -150,10 +157,19 @@ impl Filler {
     /// Starts filling the disk that holds `folder`.
     ///
     /// # Errors
-    /// Fails if the file cannot be created.
+    /// Fails if the file cannot be created or allocated.
     pub fn start(folder: &Path) -> anyhow::Result<Self> {
         let path = folder.join("somebody-elses-file");
-        let mut file = File::create(&path)?;
+        let mut file = File::options().create(true).append(true).open(&path)?;
+        let disk = fstatvfs(&file)?;
+        let available = disk.blocks_available() * disk.fragment_size();
+        if available > WRITTEN_BYTES {
+            match posix_fallocate(&file, 0, (available - WRITTEN_BYTES).try_into()?) {
+                // A node may have taken some of the space meanwhile.
+                Ok(()) | Err(Errno::ENOSPC) => {}
+                Err(error) => return Err(error).context("cannot allocate the filler file"),
+            }
+        }
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
