@@ -34,7 +34,8 @@ pub const TRAIL_MIB_MAX: u64 = 64;
 /// reserves an eighth of its limit.
 pub const DISK_BYTES_MAX: u64 = (128 + TRAIL_MIB_MAX + TRAIL_MIB_MAX / 8) << 20;
 
-/// The number of bursts before the baseline is taken. A node's memory takes about this many to level off.
+/// The number of bursts before the baseline is taken. A node's caches take about this many to fill. Its
+/// memory rises once more when the audit trail first evicts records, which can be several bursts later.
 const WARM_UP_BURSTS: usize = 3;
 
 /// The number of log entries between snapshots. Low enough that every burst causes snapshots.
