@@ -200,7 +200,6 @@ async fn failover_during_rotation_completes_it_with_same_material() -> anyhow::R
 /// The successor has material that the third region lacks, and the third region has the newer record. The successor
 /// can take the role only after the third region has claimed it too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn failover_to_former_primary_with_unreplicated_material_finishes() -> anyhow::Result<()> {
     let scenario = Scenario::new("second-loss", SUCCESSOR, &[LOST, THIRD]).await?;
     let cluster = &scenario.cluster;

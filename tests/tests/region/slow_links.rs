@@ -62,7 +62,6 @@ async fn log_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn snapshot_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
     isolated(3, async || follower_catches_up(36, 600, true).await).await
 }

@@ -57,7 +57,6 @@ async fn serve_dns(socket: UdpSocket) -> anyhow::Result<()> {
 
 /// The holds last an hour here, so a call that meets one fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> {
     alone(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;

@@ -194,7 +194,6 @@ async fn outdated_site_gets_no_callers_after_break_glass() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn site_is_ready_again_after_breaking_the_glass_too() -> anyhow::Result<()> {
     alone(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;

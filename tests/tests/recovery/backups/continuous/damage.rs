@@ -103,7 +103,6 @@ async fn rehearsal_repairs_flipped_bits_and_is_shown_to_operators() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
 async fn new_keys_wait_while_the_bucket_refuses_reads() -> anyhow::Result<()> {
     let Some((mut scene, proxy, _server)) = in_bucket("write-only").await? else {
         return Ok(());
