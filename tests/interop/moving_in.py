@@ -276,12 +276,6 @@ def dependence_is_visible():
     assert "depend on the previous KMS" in run(f"kmsctl disaster readiness --lost {US} --to {EU}", None)
 
 
-def only_status_has_the_detail():
-    message = refused(RETRYABLE, client().decrypt, CiphertextBlob=old("app"))
-    assert "previous KMS" in message and "detail" not in message, message
-    return "a detail for operators" in run("kmsctl --output json status", None)
-
-
 def outage_is_retryable_and_delays_nothing_else():
     new = client().encrypt(KeyId="alias/app", Plaintext="new", EncryptionContext=CONTEXT)["CiphertextBlob"]
     with source_in("slow"):
@@ -298,8 +292,9 @@ def outage_is_retryable_and_delays_nothing_else():
     for exception in ["ThrottlingException", "UnrecognizedClientException", DENIED]:
         with source_in(exception):
             expect(outcomes("app"), {RETRYABLE})
-            # Status has the result that arrived last, which may be that of a probe from the previous mode.
-            until("the cause in status", only_status_has_the_detail, ())
+            message = refused(RETRYABLE, client().decrypt, CiphertextBlob=old("app"))
+            assert "previous KMS" in message and "detail" not in message, message
+            assert "a detail for operators" in run("kmsctl --output json status", None)
     expect(decrypt(old("app")), b"app")
 
 

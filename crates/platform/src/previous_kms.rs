@@ -37,6 +37,8 @@ pub struct PreviousKms {
 struct Health {
     /// Why the service is unusable, until a probe succeeds.
     outage: Option<String>,
+    /// The number of calls that have set `outage`.
+    failed_calls: u64,
     rejection: Option<(Instant, String)>,
 }
 
@@ -70,6 +72,7 @@ impl PreviousKms {
                     permits: Semaphore::new(CALLS_AT_ONCE_MAX),
                     health: Mutex::new(Health {
                         outage: Some("it has not responded yet".to_owned()),
+                        failed_calls: 0,
                         rejection: None,
                     }),
                 }))
@@ -110,14 +113,23 @@ impl PreviousKms {
         let mut due_at = Instant::now();
         loop {
             if Instant::now() >= due_at || self.health().outage.is_some() {
-                let outage = match self.send(None, &EncryptionContext::default(), b"probe").await {
-                    Err(Error::Rejected { exception, .. }) if exception == INVALID_CIPHERTEXT => None,
-                    other => other.err().map(|error| error.to_string()),
-                };
-                self.health().outage = outage;
+                self.probe().await;
                 due_at = Instant::now() + PROBE_INTERVAL;
             }
             sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Sends one probe. Its result is discarded if a call fails meanwhile, because the outage may be newer.
+    async fn probe(&self) {
+        let failed_calls = self.health().failed_calls;
+        let outage = match self.send(None, &EncryptionContext::default(), b"probe").await {
+            Err(Error::Rejected { exception, .. }) if exception == INVALID_CIPHERTEXT => None,
+            other => other.err().map(|error| error.to_string()),
+        };
+        let mut health = self.health();
+        if health.failed_calls == failed_calls {
+            health.outage = outage;
         }
     }
 
@@ -176,11 +188,15 @@ impl PreviousKms {
             _ => "cannot be reached".to_owned(),
         };
         tracing::warn!(account = %self.account, %error, "a call to the previous KMS failed");
+        let mut health = self.health();
         match error {
             Error::Rejected {
                 is_temporary: false, ..
-            } => self.health().rejection = Some((Instant::now(), error.to_string())),
-            _ => self.health().outage = Some(error.to_string()),
+            } => health.rejection = Some((Instant::now(), error.to_string())),
+            _ => {
+                health.outage = Some(error.to_string());
+                health.failed_calls += 1;
+            }
         }
         KmsError::DependencyTimeout(format!("Only the previous KMS can decrypt this ciphertext, and it {cause}. Try again; if this lasts, an operator must run `kmsctl status`.")).into()
     }
@@ -203,3 +219,6 @@ impl fmt::Debug for Opened {
             .finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests;
