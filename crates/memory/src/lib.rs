@@ -8,6 +8,22 @@
 #![allow(unsafe_code)]
 
 use libc::{MADV_DONTNEED, MADV_DONTNEED_LOCKED, SYS_madvise, c_int, c_void, syscall};
+// Links the C library that defines `mi_collect`.
+use mimalloc as _;
+
+// SAFETY: this is the signature in `mimalloc.h`. Any thread may call the function, even before it has allocated.
+unsafe extern "C" {
+    safe fn mi_collect(force: bool);
+}
+
+/// Releases the empty pages that the allocator keeps for the calling thread.
+///
+/// The allocator does this only while a thread allocates, so a thread that works in bursts keeps several
+/// mebibytes. Such a thread should call this periodically: a page must stay empty for up to 16 calls.
+pub fn release_unused() {
+    // Forcing it would also discard the free pages that busy threads are about to reuse.
+    mi_collect(false);
+}
 
 /// Calls `madvise(2)`, except that `MADV_DONTNEED` also releases locked pages. New pages at the same
 /// addresses are locked again. Linux before 5.18 does not support this, and keeps the pages.

@@ -2,9 +2,10 @@
 
 mod swap;
 
+// Linking this crate also makes the allocator return locked memory to the system.
+pub use kms_memory::release_unused;
+
 use crate::config::{Memory, Mode};
-// Linking this crate is enough to make the allocator return locked memory to the system.
-use kms_memory as _;
 use nix::errno::Errno;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::prctl::set_dumpable;

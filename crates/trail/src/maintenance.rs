@@ -53,6 +53,7 @@ impl SegmentMaintenance {
             if let Err(error) = self.maintain(closed) {
                 tracing::warn!(%error, "cannot compress or delete old audit trail files");
             }
+            (self.options.release_memory)();
         }
     }
 

@@ -46,6 +46,7 @@ fn options(folder: &Path) -> Options {
         agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
         lower_priority: || (),
+        release_memory: || (),
         runtime: tokio::runtime::Handle::current(),
     }
 }

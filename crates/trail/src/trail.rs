@@ -47,6 +47,9 @@ pub struct Options {
     pub disk: Arc<dyn Disk>,
     /// Lowers the priority of the calling thread. The maintenance thread calls it once.
     pub lower_priority: fn(),
+    /// Releases the memory that the allocator keeps for the calling thread. Each thread calls it periodically
+    /// while it has no work.
+    pub release_memory: fn(),
     /// The runtime of the tasks that wait for their records.
     pub runtime: tokio::runtime::Handle,
 }

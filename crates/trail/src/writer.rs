@@ -81,9 +81,12 @@ impl Writer {
             self.close_if_damaged();
             if !jobs.is_empty() || !self.first.is_empty() {
                 self.write(jobs);
-            } else if let Err(error) = self.flush() {
+                continue;
+            }
+            if let Err(error) = self.flush() {
                 self.record_failure(&error);
             }
+            (self.options.release_memory)();
         }
         self.close_if_damaged();
         match self.flush() {

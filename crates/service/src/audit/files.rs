@@ -92,6 +92,7 @@ impl TrailFiles {
                 timer,
             }),
             lower_priority: lower_thread_priority,
+            release_memory: kms_platform::memory::release_unused,
             runtime: tokio::runtime::Handle::current(),
         };
         Ok(Self {

@@ -76,6 +76,7 @@ pub async fn begin_after_restore(
         agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
         lower_priority: || (),
+        release_memory: || (),
         runtime: tokio::runtime::Handle::current(),
     });
     let trail = trail.map_err(io::Error::other)?;

@@ -2,8 +2,9 @@
 
 use super::{DAY_MS, REGION, clock, lines, options, problems, query, until, verified, write};
 use crate::{Options, Term, Trail};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
 #[tokio::test]
 async fn old_segments_are_compressed_searchable_and_expire() {
@@ -110,4 +111,23 @@ fn late_maintenance_compresses_before_it_deletes() {
         let index = crate::index::Index::decode(&index).unwrap();
         assert_eq!(u64::from(index.packed_bytes), file.metadata().unwrap().len());
     }
+}
+
+#[tokio::test]
+async fn both_threads_release_memory_when_idle() {
+    static THREADS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(Options {
+        release_memory: || {
+            let name = std::thread::current().name().unwrap().to_owned();
+            THREADS.lock().unwrap().insert(name);
+        },
+        ..options(folder.path())
+    })
+    .unwrap();
+    write(&trail, 1, 100).await;
+    until("both threads should release memory", || {
+        THREADS.lock().unwrap().len() == 2
+    })
+    .await;
 }

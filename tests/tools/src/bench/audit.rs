@@ -177,6 +177,7 @@ async fn write_month(
         agreed_time: Arc::new(|| None),
         disk: Arc::new(PlainDisk),
         lower_priority: || (),
+        release_memory: || (),
         runtime: tokio::runtime::Handle::current(),
     })?;
     for record in 1..=records {
