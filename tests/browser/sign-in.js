@@ -125,6 +125,19 @@ await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws, all
     await page.setViewportSize({ width: 1280, height: 800 });
   });
 
+  await step("a page that updates its address does not cancel a navigation", async () => {
+    const address = await page.evaluate(async () => {
+      const { navigate, replaceAddress } = await import(new URL("shared/router.js", location.href));
+      navigate("#/keys");
+      replaceAddress("#/audit?denied=1");
+      return location.hash;
+    });
+    assert.equal(address, "#/keys");
+    await heading(page, "Customer managed keys");
+    await page.goBack();
+    await heading(page, "Event history");
+  });
+
   await step("the content security policy blocks markup, inline scripts and other origins", async () => {
     const elsewhere = url.replace("127.0.0.1", "localhost");
     const outcomes = await page.evaluate(async (elsewhere) => {

@@ -20,6 +20,9 @@ import { card, empty, errorView, linkButton, loading, page } from "./ui.js";
 /** @type {(isRefresh: boolean) => Promise<void>} */
 let render = async () => {};
 
+/** The address of the current page. After a navigation, `location` is ahead of it until the `hashchange` event. */
+let shown = location.hash;
+
 /**
  * Returns the address of a page. Empty query values are omitted.
  * @param {string[]} segments
@@ -38,11 +41,14 @@ export function navigate(address) {
 }
 
 /**
- * Changes the address without showing another page or adding to the history.
+ * Changes the address without showing another page or adding to the history. A navigation that has begun takes
+ * precedence.
  * @param {string} address
  */
 export function replaceAddress(address) {
+  if (location.hash !== shown) return;
   history.replaceState(null, "", address);
+  shown = location.hash;
 }
 
 /** Builds the current page again. The old one stays visible until the new one is ready. */
@@ -61,6 +67,7 @@ export function refresh() {
 export function startRouter({ outlet, routes, home, onNavigate }) {
   let current = new AbortController();
   render = async (isRefresh) => {
+    shown = location.hash;
     if (!location.hash.startsWith("#/") || location.hash === "#/") replaceAddress(`#${home}`);
     const [path = "", ...search] = location.hash.slice(1).split("?");
     current.abort();
