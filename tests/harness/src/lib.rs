@@ -62,6 +62,7 @@ pub mod faulty_region;
 pub mod grpc_wire;
 pub mod guest;
 pub mod guide;
+pub mod haproxy;
 pub mod health;
 pub mod hsm_region;
 pub mod http_callers;

@@ -260,8 +260,11 @@ async fn failover_moves_callers_and_the_management_of_linked_keys() -> anyhow::R
             encrypt(ADMIN, &after),
         ];
         caller.run("probe", &revoked.each_ref()).await?;
-        // A new HAProxy process assumes at first that every node is ready.
+        // A new HAProxy process assumes at first that every node is ready. A reload would leave the probes' connections
+        // with the old process during that time.
+        site.haproxy.kill().await?;
         site.start_haproxy("prod")?;
+        site.await_balancer("nodes-of-us-east-1/", "DOWN").await?;
         caller
             .fails(&[
                 (&json!([ADMIN, "kms.list_aliases", {}]), RETRYABLE),
@@ -273,7 +276,6 @@ async fn failover_moves_callers_and_the_management_of_linked_keys() -> anyhow::R
                 ),
             ])
             .await?;
-        site.await_balancer("nodes-of-us-east-1/", "DOWN").await?;
         site.heal().await?;
         caller.succeeds(&encrypt(ADMIN, &single)).await?;
         caller.never_succeeded().await?;

@@ -5,12 +5,13 @@
 use super::WITHIN;
 use super::applications::{Program, python_command};
 use anyhow::{Context, ensure};
+use kms_harness::haproxy::Haproxy;
+use kms_harness::namespace;
 use kms_harness::process::NodeFiles;
 use kms_harness::programs::shell;
 use kms_harness::scratch::Scratch;
 use kms_harness::test_cluster::binaries;
 use kms_harness::wait::until;
-use kms_harness::{namespace, programs};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,7 +20,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::process::Child;
 
 pub(super) const ENDPOINT_PORT: u16 = 8443;
 const ISSUER_PORT: u16 = 9443;
@@ -74,8 +74,9 @@ pub(super) struct Site {
     peers: Vec<(&'static str, u16)>,
     pub(super) key_arn: String,
     account: Program,
-    /// The current HAProxy process is the last.
-    haproxy: Vec<Child>,
+    pub(super) haproxy: Haproxy,
+    /// The number of HAProxy processes so far. Each has its own log.
+    haproxy_starts: u32,
     scratch: Scratch,
 }
 
@@ -94,6 +95,7 @@ impl Site {
     pub(super) async fn generate_for(layout: Layout) -> anyhow::Result<Self> {
         ensure!(namespace::is_inside(), "the site needs its own network namespace");
         let scratch = Scratch::new("one-endpoint")?;
+        let haproxy = std::env::var("CONCORD_HAPROXY")?;
         let mut account = python_command("one_endpoint_account.py")?;
         account
             .arg(ISSUER_PORT.to_string())
@@ -107,7 +109,8 @@ impl Site {
             peers: vec![("eu-west-1", STAND_IN_BASE)],
             key_arn: String::new(),
             account: Program::start(&mut account, scratch.path())?,
-            haproxy: Vec::new(),
+            haproxy: Haproxy::new(&haproxy, scratch.path()),
+            haproxy_starts: 0,
             scratch,
         };
         if layout.has_third_region {
@@ -115,11 +118,8 @@ impl Site {
         }
         site.account.run("ready").await?;
         site.generate().await?;
-        site.run(&format!(
-            "'{}' -c -dW -f prod/us-east-1/haproxy.cfg",
-            std::env::var("CONCORD_HAPROXY")?
-        ))
-        .await?;
+        site.run(&format!("'{haproxy}' -c -dW -f prod/us-east-1/haproxy.cfg"))
+            .await?;
         Ok(site)
     }
 
@@ -169,30 +169,26 @@ impl Site {
 
     /// Starts or reloads HAProxy with the file in an output folder of `kmsctl setup`.
     pub(super) fn start_haproxy(&mut self, out: &str) -> anyhow::Result<()> {
-        let mut command = programs::command(std::env::var("CONCORD_HAPROXY")?);
-        command.args(["-db", "-f", &format!("{out}/us-east-1/haproxy.cfg")]);
-        if let Some(previous) = self.haproxy.last().and_then(Child::id) {
-            command.args(["-sf", &previous.to_string()]);
-        }
-        let log = File::create(
-            self.folder()
-                .join(format!("haproxy-{}.log", self.haproxy.len() + 1)),
-        )?;
+        self.haproxy_starts += 1;
+        let log = File::create(self.haproxy_log())?;
+        let file = format!("{out}/us-east-1/haproxy.cfg");
         self.haproxy
-            .push(command.current_dir(self.folder()).stdout(log).spawn()?);
-        Ok(())
+            .start(|command| command.args(["-f", &file]).stdout(log))
     }
 
-    /// Waits until the first HAProxy process has exited.
+    fn haproxy_log(&self) -> PathBuf {
+        self.folder().join(format!("haproxy-{}.log", self.haproxy_starts))
+    }
+
+    /// Waits until only the current HAProxy process is left.
     pub(super) async fn await_reload(&mut self) -> anyhow::Result<()> {
-        tokio::time::timeout(WITHIN, self.haproxy[0].wait()).await??;
-        Ok(())
+        tokio::time::timeout(WITHIN, self.haproxy.await_reload()).await?
     }
 
     /// Waits until HAProxy has marked the servers whose names contain `part` as `UP` or `DOWN`.
     pub(super) async fn await_balancer(&self, part: &str, wanted: &str) -> anyhow::Result<()> {
         until(&format!("HAProxy to mark {part:?} {wanted}"), WITHIN, || async {
-            let log = fs::read_to_string(self.folder().join(format!("haproxy-{}.log", self.haproxy.len())))?;
+            let log = fs::read_to_string(self.haproxy_log())?;
             let states: BTreeMap<&str, &str> = log
                 .lines()
                 .filter_map(|line| line.split_once("Server ")?.1.split_once(" is "))

@@ -7,24 +7,23 @@
 //! ```
 
 use crate::chaos::roster::{Publisher, Roster, roster};
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use kms_harness::certificates::{Subject, VALID_FOR};
 use kms_harness::cluster::{ACCOUNT, Binaries, Cluster, Endpoint, Plan};
 use kms_harness::files::{private_folder, write_private};
+use kms_harness::haproxy::Haproxy;
 use kms_harness::names::NodeName;
 use kms_harness::s3::S3Server;
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::skipped;
 use kms_harness::test_cluster::binaries;
-use kms_harness::{faults, namespace, packet_filter, programs};
+use kms_harness::{faults, namespace, packet_filter};
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::process::Child;
 
 pub(super) const SITES: [&str; 2] = ["us-east-1", "eu-west-1"];
 pub(super) const WITNESS: &str = "ap-southeast-1";
@@ -96,9 +95,7 @@ pub(super) struct Installation {
     highest_id: u64,
     planted: Option<String>,
     publisher: Publisher,
-    haproxy_program: OsString,
-    /// The current process is the last.
-    haproxy: Vec<Child>,
+    haproxy: Haproxy,
     scratch: Scratch,
 }
 
@@ -122,6 +119,7 @@ impl Installation {
         plan.regions.insert(WITNESS.to_owned(), [1].into());
         plan.mode = "production".to_owned();
         plan.http_tls = true;
+        let scratch = Scratch::new("production")?;
         let installation = Self {
             binaries: binaries()?,
             s3: Arc::new(s3),
@@ -130,9 +128,8 @@ impl Installation {
             highest_id: 3,
             planted: planted.map(str::to_owned),
             publisher: Publisher::default(),
-            haproxy_program,
-            haproxy: Vec::new(),
-            scratch: Scratch::new("production")?,
+            haproxy: Haproxy::new(haproxy_program, scratch.path()),
+            scratch,
         };
         private_folder(installation.cluster().folder())?;
         faults::ensure_hooks(&installation.cluster())?;
@@ -252,8 +249,7 @@ impl Installation {
     /// Gives the current list of nodes to the KMIP clients and to HAProxy.
     pub(super) fn update_clients(&mut self) -> anyhow::Result<()> {
         self.publisher.publish(&self.sites().0)?;
-        let mut command = programs::command(&self.haproxy_program);
-        command.arg("-db");
+        let mut arguments = Vec::new();
         for site in SITES {
             let generated = fs::read_to_string(self.prod(site).join("haproxy.cfg"))?;
             let lines = generated.split_inclusive('\n');
@@ -261,17 +257,13 @@ impl Installation {
                 lines.filter(|line| !PACKAGE_SETTINGS.iter().any(|name| line.trim().starts_with(name)));
             let file = self.folder().join(format!("haproxy-{site}.cfg"));
             fs::write(&file, String::from_iter(kept))?;
-            command.arg("-f").arg(file);
-        }
-        if let Some(previous) = self.haproxy.last_mut() {
-            ensure!(previous.try_wait()?.is_none(), "HAProxy has exited");
-            command.args(["-sf", &previous.id().unwrap_or_default().to_string()]);
+            arguments.extend(["-f".into(), file]);
         }
         let log = self.folder().join("haproxy.log");
         let log = File::options().create(true).append(true).open(log)?;
+        let errors = log.try_clone()?;
         self.haproxy
-            .push(command.stdout(log.try_clone()?).stderr(log).spawn()?);
-        Ok(())
+            .start(|command| command.args(arguments).stdout(log).stderr(errors))
     }
 }
 
