@@ -3,6 +3,7 @@
 //! not disturb replication, and the recorded logs need them.
 
 mod adoption;
+mod copies;
 mod key_hierarchy;
 mod key_stores;
 mod peer_reports;
@@ -74,6 +75,11 @@ fn regions_converge_while_wrapping_and_root_keys_rotate() {
 #[test]
 fn regions_converge_while_keys_are_adopted() {
     run(adoption::command, &["a replica awaited its adoption"]);
+}
+
+#[test]
+fn regions_converge_while_lists_and_aliases_are_copied() {
+    run(copies::command, &["a revocation list was replaced"]);
 }
 
 #[test]
