@@ -18,7 +18,8 @@
 //! | 10 | 0.2.0 | Deletion notices to all members, signed rollback detection, sessions by role id |
 //! | 11 | 0.3.0 | Custom key stores, last use of credentials, published endpoints, the audit journal |
 //! | 12 | 0.4.0 | Continuous backup, KMIP objects, grants for encapsulation, replicas after a split brain |
-//! | 13 | unreleased | Everything added since 0.4.0 |
+//! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
+//! | 14 | unreleased | Everything added since 0.5.0 |
 //!
 //! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
 //! The rules of a released level never change, because stored logs are replayed with them.
@@ -31,10 +32,10 @@
 //! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
 
 /// The newest feature level that this version supports.
-pub const FEATURE_LEVEL: u32 = 13;
+pub const FEATURE_LEVEL: u32 = 14;
 
 /// The newest feature level that a release supports. The rules and formats up to this level are frozen.
-pub const NEWEST_RELEASED_LEVEL: u32 = 12;
+pub const NEWEST_RELEASED_LEVEL: u32 = 13;
 
 // At most one level is unreleased.
 const _: () = assert!(matches!(FEATURE_LEVEL - NEWEST_RELEASED_LEVEL, 0 | 1));

@@ -15,7 +15,7 @@ const PACKAGE: &str = "concord.kms.internal.state.v1.";
 const SAMPLES: u64 = 1_000;
 
 /// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
-const RELEASED_LINES_SHA256: &str = "83ab8983a5f8f58808d23eef9084dd01b6f53b7b1bb024bdea644c5da6aad5c2";
+const RELEASED_LINES_SHA256: &str = "bb2e76b0ebbae2c9a9e978693bc06a8512540a7bc250af28f7540c5016df8c9d";
 
 /// The names of all fields and enum values in state.proto, without the package prefix.
 fn declared(pool: &DescriptorPool) -> Vec<String> {
