@@ -5,12 +5,14 @@
 //! time when the store was stopped, so nothing has expired, rotated or been deleted.
 
 mod access;
+mod admissions;
 mod audit;
 mod expected;
 mod key_stores;
 mod keys;
 mod kmip;
 mod level_12;
+mod level_13;
 mod seals;
 
 use anyhow::Context;
@@ -94,6 +96,9 @@ impl Store {
         if self.expected.get("level_12").is_some() {
             level_12::configure(cluster, node)?;
         }
+        if self.expected.get("level_13").is_some() {
+            admissions::trust_setup(cluster, self)?;
+        }
         append_config(cluster, node, SETTINGS)
     }
 }
@@ -144,6 +149,11 @@ async fn store_of_release_2e288734_opens_completely() -> anyhow::Result<()> {
     open_store(&Store::read("2e288734")?, 12).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_5ec3c94d_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("5ec3c94d")?, 13).await
+}
+
 async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     let cluster = store.cluster(&[EAST, WEST]).await?;
     cluster.bring_up().await?;
@@ -166,6 +176,9 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
         cluster.kmsctl(&["--context", region, "region", "raise-feature-level"])?;
         check_contents(&cluster, store, region).await?;
     }
+    if let Some(expected) = expected.get("level_13") {
+        level_13::check(&cluster, store, expected).await?;
+    }
     if let Some(expected) = expected.get("level_12") {
         level_12::check(&cluster, store, expected).await?;
     }
@@ -187,8 +200,11 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
         let client = AwsClient::new(cluster, region, store.clock_offset_ms)?;
         access::check_decisions(&client, rights).await?;
     }
-    if let Some(expected) = store.expected.get("level_12") {
-        kmip::check_objects(cluster, region, expected).await?;
+    if store.expected.get("level_12").is_some() {
+        kmip::check_objects(cluster, store, region).await?;
+    }
+    if store.expected.get("level_13").is_some() {
+        level_13::check_contents(cluster, store, region).await?;
     }
     Ok(())
 }
@@ -212,6 +228,16 @@ async fn backup_of_release_2e288734_restores_completely() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn archived_log_of_release_2e288734_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("2e288734")?, Source::BackupStore).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_of_release_5ec3c94d_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("5ec3c94d")?, Source::File).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn archived_log_of_release_5ec3c94d_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("5ec3c94d")?, Source::BackupStore).await
 }
 
 enum Source {

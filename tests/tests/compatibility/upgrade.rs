@@ -60,6 +60,11 @@ async fn rolling_upgrade_from_2e288734_loses_no_write() -> anyhow::Result<()> {
     upgrade_from("2e288734", 12).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_5ec3c94d_loses_no_write() -> anyhow::Result<()> {
+    upgrade_from("5ec3c94d", 13).await
+}
+
 /// `level` is the newest feature level that the release supports.
 async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     let Some(packed) = released_binary(release) else {

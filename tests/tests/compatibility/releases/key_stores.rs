@@ -101,7 +101,7 @@ async fn check(cluster: &Cluster, expected: &Value, origin: &str) -> anyhow::Res
     }
     let shown = kmsctl_json(cluster, EAST, &["xks", "describe", STORE])?;
     assert_contains("proxy store", &expected["proxy_store"], &shown)?;
-    keys::check_keys(cluster, EAST, &expected["east"]).await?;
+    keys::check_keys(cluster, EAST, &expected["east"], &[]).await?;
     let used = array(&expected["uses"])?
         .iter()
         .find(|used| expected["east"][text(&used["key"])]["key"]["Origin"] == origin)

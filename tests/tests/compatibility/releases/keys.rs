@@ -21,12 +21,18 @@ const MESSAGE: &[u8] = b"kept";
 /// Checks that a region has exactly the expected keys, and that everything the release produced with them
 /// still works.
 pub(super) async fn check_region(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
-    check_keys(
-        cluster,
-        region,
-        &expected[if region == EAST { "east" } else { "west" }],
-    )
-    .await?;
+    // A replica that awaits its adoption is listed, but the store has no description of it.
+    let adoptions = expected["level_13"]["adoptions"][region]
+        .as_object()
+        .into_iter()
+        .flatten();
+    let undescribed: Vec<String> = adoptions
+        .filter(|(_, key)| key["State"] == "AwaitingAdoption")
+        .filter_map(|(arn, _)| Some(arn.split_once('/')?.1.to_owned()))
+        .collect();
+    let described = &expected[if region == EAST { "east" } else { "west" }];
+    check_keys(cluster, region, described, &undescribed).await?;
+
     for used in array(&expected["uses"])? {
         if used["region"] == region {
             check_use(cluster, used)
@@ -37,13 +43,22 @@ pub(super) async fn check_region(cluster: &Cluster, region: &str, expected: &Val
     Ok(())
 }
 
-/// Checks that a region has exactly these keys, and describes each as the release did.
-pub(super) async fn check_keys(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
+/// Checks that a region has exactly these keys, and describes those in `expected` as the release did.
+pub(super) async fn check_keys(
+    cluster: &Cluster,
+    region: &str,
+    expected: &Value,
+    undescribed: &[String],
+) -> anyhow::Result<()> {
     let keys = object(expected)?;
     let request = within(ListKeysRequest::default(), CALL);
     let listed = any_kms(cluster, region)?.list_keys(request).await?.into_inner();
     let listed: BTreeSet<&String> = listed.keys.iter().map(|key| &key.key_id).collect();
-    assert_eq!(listed, keys.keys().collect(), "the keys of {region}");
+    assert_eq!(
+        listed,
+        keys.keys().chain(undescribed).collect(),
+        "the keys of {region}"
+    );
     for (id, key) in keys {
         check_key(cluster, region, id, key)
             .await

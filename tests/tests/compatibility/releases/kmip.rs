@@ -1,7 +1,7 @@
 //! The KMIP objects of a released store.
 
-use super::EAST;
 use super::expected::{array, assert_same_entries, keyed_by, same, text, time};
+use super::{EAST, Store};
 use anyhow::Context;
 use kms_domain::vocabulary::KmipOperation;
 use kms_harness::calls::kmsctl_json;
@@ -51,16 +51,31 @@ fn request_of(exchange: &Value) -> anyhow::Result<Item> {
     Ok(requests::item(operation, payload.fields()?.to_vec()))
 }
 
-/// Checks that a region lists the release's objects, and repeats the release's responses byte for byte.
-pub(super) async fn check_objects(cluster: &Cluster, region: &str, expected: &Value) -> anyhow::Result<()> {
+/// Checks that a region lists the release's objects, and responds to requests for them as the release did.
+pub(super) async fn check_objects(cluster: &Cluster, store: &Store, region: &str) -> anyhow::Result<()> {
+    let expected = &store.expected["level_12"];
     let mut shown = list(cluster, region)?;
-    // The release did not warn of its one object without replicas.
-    let mut objects = shown.as_object_mut().into_iter().flatten();
-    if let Some((_, object)) = objects.find(|(_, object)| object["Problems"] == json!(["TooFewCopies"])) {
-        object["Problems"] = json!([]);
+
+    // Release 0.4.0 did not warn of its one object without replicas.
+    if store.expected.get("level_13").is_none() {
+        let mut objects = shown.as_object_mut().into_iter().flatten();
+        if let Some((_, object)) = objects.find(|(_, object)| object["Problems"] == json!(["TooFewCopies"])) {
+            object["Problems"] = json!([]);
+        }
     }
+
     assert_same_entries("objects", &expected["objects"][region], &shown)?;
-    for exchange in array(&expected["exchanges"])?
+    check_exchanges(cluster, region, expected, &expected["exchanges"]).await
+}
+
+/// Checks that a region repeats the release's responses byte for byte, to the clients that `expected` names.
+pub(super) async fn check_exchanges(
+    cluster: &Cluster,
+    region: &str,
+    expected: &Value,
+    exchanges: &Value,
+) -> anyhow::Result<()> {
+    for exchange in array(exchanges)?
         .iter()
         .filter(|exchange| exchange["region"] == region)
     {

@@ -1,0 +1,79 @@
+//! What a store of release 0.5.0 adds: protected accounts, blocks in all regions, adopted keys, KMIP devices,
+//! further kinds of KMIP object, and the histories in a backup store.
+
+use super::access::credentials_of;
+use super::expected::{array, assert_contains, assert_same_entries, keyed_by, object, same, text};
+use super::{EAST, Store, admissions, audit, kmip};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kms_harness::aws_client::AwsClient;
+use kms_harness::calls::kmsctl_json;
+use kms_harness::cluster::Cluster;
+use serde_json::{Value, json};
+
+/// Checks what a backup of the region also contains.
+pub(super) async fn check_contents(cluster: &Cluster, store: &Store, region: &str) -> anyhow::Result<()> {
+    let expected = &store.expected["level_13"];
+
+    let migration = kmsctl_json(cluster, region, &["migrate", "status"])?;
+    let adoptions = keyed_by("Arn", &migration["Keys"]);
+    assert_same_entries("adoptions", &expected["adoptions"][region], &adoptions)?;
+
+    let devices = kmsctl_json(cluster, region, &["kmip", "devices", "list"])?;
+    assert_contains("devices", &expected["devices"], &devices["Devices"])?;
+
+    kmip::check_exchanges(
+        cluster,
+        region,
+        &store.expected["level_12"],
+        &expected["exchanges"],
+    )
+    .await?;
+    admissions::check(cluster, store, region).await?;
+
+    for call in array(&expected["calls"])? {
+        if call["at"] == region && call["region"] == region {
+            check_call(cluster, store, call).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks what needs both regions, the audit trail or the backup store.
+pub(super) async fn check(cluster: &Cluster, store: &Store, expected: &Value) -> anyhow::Result<()> {
+    for (event, records) in object(&expected["records"])? {
+        audit::check_records(cluster, EAST, event, records)?;
+    }
+
+    for call in array(&expected["calls"])? {
+        if call["at"] != call["region"] {
+            check_call(cluster, store, call).await?;
+        }
+    }
+
+    for (key, protection) in object(&expected["protections"])? {
+        let shown = kmsctl_json(cluster, EAST, &["keys", "describe", key])?;
+        same(key, protection, &shown["KeyMetadata"]["OutageProtection"])?;
+    }
+
+    let listed = kmsctl_json(cluster, EAST, &["backup", "list"])?;
+    let relations = array(&listed["Histories"])?
+        .iter()
+        .map(|history| (text(&history["Incarnation"]), history["Relation"].clone()));
+    same("histories", &expected["histories"], &relations.collect())
+}
+
+/// Repeats a Decrypt that is signed for one region, and sent to that region or to its stand-in.
+async fn check_call(cluster: &Cluster, store: &Store, call: &Value) -> anyhow::Result<()> {
+    let client = AwsClient::new(cluster, &text(&call["at"]), store.clock_offset_ms)?
+        .signing_for(&text(&call["region"]));
+    let caller = credentials_of(&client, &store.expected["rights"], &text(&call["who"])).await?;
+
+    let request = json!({ "KeyId": call["key"], "CiphertextBlob": call["blob"] });
+    let response = client.kms(&caller, "Decrypt", &request).await?;
+
+    let is_decrypted = response["Plaintext"] == STANDARD.encode("kept");
+    let outcome = &response[if is_decrypted { "KeyId" } else { "__type" }];
+    anyhow::ensure!(call["expected"] == *outcome, "{call}: {response}");
+    Ok(())
+}
