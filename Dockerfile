@@ -5,7 +5,9 @@ COPY . .
 # The commit that the programs report. The build cannot read it from Git, because .dockerignore excludes .git.
 ARG CONCORD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    AWS_LC_SYS_NO_JITTER_ENTROPY=0 \
     cargo build --locked --profile dist --package kms-server --bin kmsd --package kms-cli --bin kmsctl \
+    && packaging/check-entropy target/dist/kmsd target/dist/kmsctl \
     && mkdir /programs && cp target/dist/kmsd target/dist/kmsctl /programs
 
 # The programs need glibc, as do the PKCS#11 modules of HSM vendors.

@@ -2,6 +2,7 @@
 
 mod configuration;
 mod documents;
+mod entropy;
 mod files;
 mod kmsd_commands;
 mod layers;
