@@ -104,6 +104,9 @@ async fn wait_for_status(region: &FaultyRegion, code: i32, text: &str) -> anyhow
             "kmsctl status should exit with {code} and print {text:?}, but has {}\n{report}",
             output.status
         );
+
+        // Each attempt starts a program, which competes with the nodes for the processors.
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
