@@ -5,7 +5,6 @@
 
 use crate::build;
 use crate::summary::{self, skipped};
-use crate::test_cluster::acquire_turn;
 use anyhow::Context;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Output, Stdio};
@@ -62,12 +61,12 @@ pub fn rerun_program() -> anyhow::Result<Option<ExitCode>> {
     Ok(Some(code.map_or(ExitCode::FAILURE, ExitCode::from)))
 }
 
-/// Runs the body of a test with `nodes` nodes in new namespaces, or reports a skip. `body` must be a closure
+/// Runs the body of a test in new namespaces, or reports a skip. `body` must be a closure
 /// in the test function, because the name of its type selects the test in the new process.
 ///
 /// # Errors
 /// Fails, with the output of the new process, if the body fails.
-pub async fn isolated(nodes: u64, body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+pub async fn isolated(body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
     if is_inside() {
         return Box::pin(body()).await;
     }
@@ -80,7 +79,6 @@ pub async fn isolated(nodes: u64, body: impl AsyncFnOnce() -> anyhow::Result<()>
     let mut command = own_command()?;
     command.args([test, "--exact", "--include-ignored", "--nocapture"]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let _turn = acquire_turn(nodes).await?;
     let output = tokio::task::spawn_blocking(move || run(&mut command)).await??;
     let errors = String::from_utf8_lossy(&output.stderr);
     anyhow::ensure!(output.status.success(), "{errors}{}", output.status);

@@ -1,7 +1,6 @@
 //! A cluster that lives as long as one test.
 //!
-//! Small clusters run concurrently. A large one runs alone, because its nine nodes may have to share two
-//! cores.
+//! `.config/nextest.toml` decides which tests run at the same time.
 
 pub use crate::cluster::THREE_REGIONS;
 use crate::cluster::{Binaries, Cluster, Plan};
@@ -16,21 +15,9 @@ use std::io::Write;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::time::Duration;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// How long to wait for the ports of the clusters in `tests/releases`. All their tests may have their turn first.
 const RELEASES_WITHIN: Duration = Duration::from_secs(1_200);
-
-/// The maximum total number of nodes in the clusters that run concurrently in one process.
-pub const NODES_AT_ONCE: u32 = 6;
-
-static NODES: Semaphore = Semaphore::const_new(NODES_AT_ONCE as usize);
-
-/// Waits until a cluster with `nodes` nodes may run.
-pub async fn acquire_turn(nodes: u64) -> anyhow::Result<SemaphorePermit<'static>> {
-    let nodes = u32::try_from(nodes)?.min(NODES_AT_ONCE);
-    Ok(NODES.acquire_many(nodes).await?)
-}
 
 /// The cluster of one test. Dropping it kills its processes. Its folder is kept unless the test calls
 /// [`TestCluster::passed`].
@@ -40,7 +27,6 @@ pub struct TestCluster {
     // Field order matters: the folder is removed before the ports are released.
     scratch: Scratch,
     _ports: PortBlock,
-    turn: Option<SemaphorePermit<'static>>,
 }
 
 impl TestCluster {
@@ -77,12 +63,11 @@ impl TestCluster {
         nodes: u64,
         change: impl FnOnce(&mut Plan),
     ) -> anyhow::Result<Self> {
-        let turn = acquire_turn(regions.len() as u64 * nodes).await?;
         let ports = PortBlock::take()?;
         let scratch = Scratch::new(test)?;
         let mut plan = Plan::new("test", regions, nodes, ports.base());
         change(&mut plan);
-        Self::open_or_create(plan, scratch, ports, turn)
+        Self::open_or_create(plan, scratch, ports)
     }
 
     /// Creates a cluster from a stored one in `tests/releases` and generates any missing files. Does not
@@ -91,7 +76,6 @@ impl TestCluster {
     /// # Errors
     /// Fails if the cluster's ports stay in use, or if files cannot be read or written.
     pub async fn from_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
-        let turn = acquire_turn(regions.len() as u64).await?;
         let ports = until(
             "another release test to free its ports",
             RELEASES_WITHIN,
@@ -101,40 +85,16 @@ impl TestCluster {
         let scratch = Scratch::new("releases")?;
         copy_folder(store, scratch.path())?;
         let plan = Plan::new("local", regions, 1, ports.base());
-        Self::open_or_create(plan, scratch, ports, turn)
+        Self::open_or_create(plan, scratch, ports)
     }
 
-    fn open_or_create(
-        plan: Plan,
-        scratch: Scratch,
-        ports: PortBlock,
-        turn: SemaphorePermit<'static>,
-    ) -> anyhow::Result<Self> {
+    fn open_or_create(plan: Plan, scratch: Scratch, ports: PortBlock) -> anyhow::Result<Self> {
         let cluster = Cluster::open_or_create(scratch.path(), binaries()?, plan)?;
         Ok(Self {
             cluster,
             scratch,
             _ports: ports,
-            turn: Some(turn),
         })
-    }
-}
-
-impl TestCluster {
-    /// Stops counting this cluster against the node limit, so that other tests can start. Use it in a test
-    /// that runs for minutes and mostly waits.
-    pub fn run_concurrently(&mut self) {
-        self.turn = None;
-    }
-
-    /// Waits for the other tests' clusters to finish and blocks new ones. Use it in a timing-sensitive test.
-    ///
-    /// # Errors
-    /// Never fails, because the semaphore is never closed.
-    pub async fn alone(mut self) -> anyhow::Result<Self> {
-        self.turn = None;
-        self.turn = Some(NODES.acquire_many(NODES_AT_ONCE).await?);
-        Ok(self)
     }
 
     /// Kills the processes and removes the files. Call it at the end of a successful test.

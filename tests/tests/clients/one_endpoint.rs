@@ -11,7 +11,6 @@ use anyhow::{Context, ensure};
 use applications::{Applications, Report};
 use kms_harness::namespace::isolated;
 use kms_harness::summary::{figure, skipped};
-use kms_harness::test_cluster::NODES_AT_ONCE;
 use nix::sys::signal::Signal;
 use site::{Layout, Site};
 use std::time::{Duration, Instant};
@@ -53,9 +52,8 @@ enum Region {
     StandIn,
 }
 
-/// Runs a test in its own network namespace. A stalled machine can fail the health checks of both regions, so no other
-/// cluster runs beside it.
-async fn alone(body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+/// Runs a test in its own network namespace, or reports a skip if HAProxy or a client is missing.
+async fn isolated_with_tools(body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let missing = ["CONCORD_HAPROXY", "CONCORD_PYTHON", "CONCORD_NODE_MODULES"]
         .into_iter()
         .find(|name| std::env::var_os(name).is_none());
@@ -63,7 +61,7 @@ async fn alone(body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result
         skipped(GUARANTEE, &format!("{name} is not set"));
         return Ok(());
     }
-    isolated(NODES_AT_ONCE.into(), body).await
+    isolated(body).await
 }
 
 /// Repeats a command of the applications until `region` has served it without a failed call.
@@ -115,7 +113,7 @@ fn ensure_no_failures(fault: &str, outage: &Report, recovery: &Report) -> anyhow
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut applications = Applications::start(&site, &CREDENTIALS)?;
         site.check_source_ip("AccessDeniedException").await?;
@@ -138,7 +136,7 @@ async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Resul
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn no_call_fails_in_any_fault_or_recovery() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;
         let mut applications = Applications::start(&site, &CREDENTIALS)?;
         warm_up(&site, &mut applications).await?;

@@ -17,9 +17,7 @@ async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyho
     let Some(providers) = provider_mirror() else {
         return Ok(());
     };
-    let mut cluster = TestCluster::start("terraform", &[HERE, THERE], 1).await?;
-    // The provider mostly sleeps, waiting for AWS's propagation delays, so other tests can run meanwhile.
-    cluster.run_concurrently();
+    let cluster = TestCluster::start("terraform", &[HERE, THERE], 1).await?;
     let signer = cluster.create_administrator(ACCOUNT).await?;
     let folder = cluster.folder().join("terraform");
     let endpoint = |region| cluster.http_endpoint(region).context("a region has an endpoint");

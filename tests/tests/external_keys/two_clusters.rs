@@ -16,9 +16,7 @@ const URI: &str = "https://localhost";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn inner_cluster_cannot_decrypt_once_the_outer_key_is_disabled() -> anyhow::Result<()> {
-    let mut outer = TestCluster::make("xks_outer", &[OUTER_REGION], 3, |_| ()).await?;
-    // Waiting for the second cluster's turn while holding the first one's could deadlock.
-    outer.run_concurrently();
+    let outer = TestCluster::make("xks_outer", &[OUTER_REGION], 3, |_| ()).await?;
     let inner = TestCluster::make("xks_inner", &[REGION], 1, |_| ()).await?;
     let (proxy_node, inner_node) = (NodeName::new(OUTER_REGION, 3), NodeName::new(REGION, 1));
     add_listener(&outer, &proxy_node, PATIENT)?;

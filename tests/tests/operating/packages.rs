@@ -10,7 +10,7 @@ use kms_harness::cluster::Binaries;
 use kms_harness::ports::PortBlock;
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::{figure, skipped};
-use kms_harness::test_cluster::{NODES_AT_ONCE, acquire_turn, binaries};
+use kms_harness::test_cluster::binaries;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -172,8 +172,6 @@ async fn image_from_the_dockerfile_serves_a_region() -> anyhow::Result<()> {
         );
         return Ok(());
     }
-    // The compiler would starve the nodes of other tests.
-    let _alone = acquire_turn(NODES_AT_ONCE.into()).await?;
     let mut scratch = Scratch::new("dockerfile")?;
     let archive = scratch.path().join("image.tar");
     run(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/dockerfile/build")).arg(&archive))?;

@@ -29,8 +29,7 @@ struct Scenario {
 
 impl Scenario {
     async fn new(name: &str, home: &str, replicas: &[&str]) -> anyhow::Result<Self> {
-        let mut cluster = TestCluster::start(name, &THREE_REGIONS, 1).await?;
-        cluster.run_concurrently();
+        let cluster = TestCluster::start(name, &THREE_REGIONS, 1).await?;
         let links = RegionLinks::between(&cluster).await?;
         cluster.kmsctl(&["--context", home, "council", "form"])?;
         let key = create_key(&mut any_kms(&cluster, home)?, true).await?;

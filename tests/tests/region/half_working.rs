@@ -145,7 +145,7 @@ async fn survives_stall(
 /// Both disks freeze, as they do by default, when the audit trail is in the data folder.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_with_frozen_disk_is_replaced_and_unready() -> anyhow::Result<()> {
-    isolated(3, async || {
+    isolated(async || {
         let region = FaultyRegion::start_with_disks("frozen-disk").await?;
         survives_stall(&region, 1, &[Disk::Data, Disk::Audit], Stall::Frozen).await?;
         region.passed()
@@ -156,7 +156,7 @@ async fn leader_with_frozen_disk_is_replaced_and_unready() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn leader_with_frozen_trail_or_crawling_disk_is_replaced() -> anyhow::Result<()> {
-    isolated(3, async || {
+    isolated(async || {
         let region = FaultyRegion::start_with_disks("stalled-disk").await?;
         survives_stall(&region, 1, &[Disk::Audit], Stall::Frozen).await?;
         survives_stall(&region, 1, &[Disk::Data], Stall::Crawling).await?;
@@ -168,7 +168,7 @@ async fn leader_with_frozen_trail_or_crawling_disk_is_replaced() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn region_serves_with_either_disk_of_any_node_frozen() -> anyhow::Result<()> {
-    isolated(3, async || {
+    isolated(async || {
         let region = FaultyRegion::start_with_disks("either-disk").await?;
         for (leader_id, disk) in [(1, Disk::Data), (2, Disk::Data), (2, Disk::Audit)] {
             survives_stall(&region, leader_id, &[disk], Stall::Frozen).await?;
@@ -181,7 +181,7 @@ async fn region_serves_with_either_disk_of_any_node_frozen() -> anyhow::Result<(
 /// One node is down, so an election needs the vote of the follower that still receives heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_reaches_one_of_four_followers_is_replaced() -> anyhow::Result<()> {
-    isolated(5, async || {
+    isolated(async || {
         let region = FaultyRegion::start("one-follower", 5).await?;
         let trial = region.prepare(None).await?;
         region.cluster.kill(&trial.nodes[4])?;
@@ -195,7 +195,7 @@ async fn leader_that_reaches_one_of_four_followers_is_replaced() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn minority_with_the_leader_is_unready_and_fails_fast() -> anyhow::Result<()> {
     const SPLIT: &str = "ac,ca,ad,da,ae,ea,bc,cb,bd,db,be,eb";
-    isolated(5, async || {
+    isolated(async || {
         let region = FaultyRegion::start("minority", 5).await?;
         let trial = region.prepare(None).await?;
         partition(&region, &trial, SPLIT).await?;
@@ -217,30 +217,21 @@ async fn minority_with_the_leader_is_unready_and_fails_fast() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn followers_serve_when_leader_is_connected_one_way() -> anyhow::Result<()> {
-    isolated(3, async || {
-        survives_patterns(3, &["ba,ca", "ab,ac", "ab,ca"]).await
-    })
-    .await
+    isolated(async || survives_patterns(3, &["ba,ca", "ab,ac", "ab,ca"]).await).await
 }
 
 /// The leader keeps a quorum, but belongs to no fully connected majority. First its two followers cannot
 /// reach each other, and then only one follower can connect to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connected_majority_serves_although_leader_has_a_quorum() -> anyhow::Result<()> {
-    isolated(5, async || {
-        survives_patterns(5, &["ad,da,ae,ea,bc,cb", "ca,da,ea"]).await
-    })
-    .await
+    isolated(async || survives_patterns(5, &["ad,da,ae,ea,bc,cb", "ca,da,ea"]).await).await
 }
 
 /// The followers hold their calls during the election, instead of failing fast.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn killed_leader_fails_no_call_on_the_other_nodes() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("no-failed-call", &[REGION], 3)
-        .await?
-        .alone()
-        .await?;
+    let cluster = TestCluster::start("no-failed-call", &[REGION], 3).await?;
     let key_id = create_key(&mut any_kms(&cluster, REGION)?, false).await?;
     let leader = wait_for_leader(&cluster, REGION).await?;
     let (is_replaced, mut callers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
@@ -275,7 +266,7 @@ async fn killed_leader_fails_no_call_on_the_other_nodes() -> anyhow::Result<()> 
 /// The lagging voter still responds to heartbeats, which are small.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transfer_to_a_lagging_or_dead_voter_is_refused() -> anyhow::Result<()> {
-    isolated(3, async || {
+    isolated(async || {
         let region = FaultyRegion::start("refused-transfer", 3).await?;
         let (cluster, trial) = (&region.cluster, region.prepare(Some(1)).await?);
         let (leader, target) = (&trial.nodes[0], NodeName::new(REGION, 3));
@@ -304,7 +295,7 @@ async fn transfer_to_a_lagging_or_dead_voter_is_refused() -> anyhow::Result<()> 
 /// The smaller size also stops TLS handshakes. The larger one is the mismatch of jumbo frames.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_that_loses_large_packets_resigns_and_is_reported() -> anyhow::Result<()> {
-    isolated(3, async || {
+    isolated(async || {
         let region = FaultyRegion::start("large-packets", 3).await?;
         for (leader_id, bytes) in [(1, 1_400), (2, 8_000)] {
             let (cluster, trial) = (&region.cluster, region.prepare(Some(leader_id)).await?);
@@ -328,7 +319,7 @@ async fn leader_that_loses_large_packets_resigns_and_is_reported() -> anyhow::Re
 /// The only follower could not be elected, so a resignation would stop Encrypt too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stall_that_no_election_can_end_fails_the_status() -> anyhow::Result<()> {
-    isolated(3, async || {
+    isolated(async || {
         let region = FaultyRegion::start("lasting-stall", 3).await?;
         let (cluster, trial) = (&region.cluster, region.prepare(Some(1)).await?);
         let mut kms = cluster.kms(&trial.nodes[0])?;

@@ -52,24 +52,24 @@ async fn follower_catches_up(keys: usize, kbit_per_second: u32, needs_snapshot: 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backlog_of_5_mb_crosses_a_link_of_20_mbit() -> anyhow::Result<()> {
-    isolated(3, async || follower_catches_up(160, 20_000, false).await).await
+    isolated(async || follower_catches_up(160, 20_000, false).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn log_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
-    isolated(3, async || follower_catches_up(36, 600, false).await).await
+    isolated(async || follower_catches_up(36, 600, false).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
-    isolated(3, async || follower_catches_up(36, 600, true).await).await
+    isolated(async || follower_catches_up(36, 600, true).await).await
 }
 
 /// The backlog fits into one request, which would take longer than its timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_reach_a_region_behind_a_link_of_800_kbit() -> anyhow::Result<()> {
-    isolated(2, async || {
+    isolated(async || {
         let cluster = TestCluster::start("slow-region", &[US, EU], 1).await?;
         let (peer, mut kms) = (cluster.nodes_of(EU).remove(0), any_kms(&cluster, US)?);
         cluster.kill(&peer)?;

@@ -85,10 +85,7 @@ async fn assert_oracle_detects(fault: &str, step: &str, claim: &str) -> anyhow::
 #[ignore = "long tier"]
 async fn status_oracle_detects_a_skipped_rehearsal() -> anyhow::Result<()> {
     let claim = "a copy of the store restores every used key";
-    isolated(7, async || {
-        assert_oracle_detects("skipped-rehearsal", "alter-backup", claim).await
-    })
-    .await
+    isolated(async || assert_oracle_detects("skipped-rehearsal", "alter-backup", claim).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -98,18 +95,12 @@ async fn status_oracle_detects_an_unshared_revocation() -> anyhow::Result<()> {
         "revoke-operator+leave-out",
         "no revoked credential works anywhere",
     );
-    isolated(7, async || {
-        assert_oracle_detects("unshared-revocations", step, claim).await
-    })
-    .await
+    isolated(async || assert_oracle_detects("unshared-revocations", step, claim).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn status_oracle_detects_an_unchecked_restart() -> anyhow::Result<()> {
     let claim = "every node can restart";
-    isolated(7, async || {
-        assert_oracle_detects("unchecked-restart", "omit-private-key", claim).await
-    })
-    .await
+    isolated(async || assert_oracle_detects("unchecked-restart", "omit-private-key", claim).await).await
 }

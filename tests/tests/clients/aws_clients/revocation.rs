@@ -16,10 +16,7 @@ const LONG: Duration = Duration::from_secs(3_600);
 async fn revocation_takes_effect_on_every_node() -> anyhow::Result<()> {
     let [here, there] = REGIONS;
     let one_there = |plan: &mut Plan| drop(plan.regions.insert(there.to_owned(), [1].into()));
-    let mut cluster = TestCluster::start_with("taken_away", &REGIONS, 3, one_there).await?;
-    if long() {
-        cluster.run_concurrently();
-    }
+    let cluster = TestCluster::start_with("taken_away", &REGIONS, 3, one_there).await?;
     cluster.create_aws_profiles().await?;
     let place = Workplace::new(&cluster)?;
     let Some(mut command) = place.program(Runtime::Python, PROGRAM) else {

@@ -2,7 +2,7 @@
 
 use super::caller::{ADMIN, Caller, RETRYABLE, Repeated, encrypt};
 use super::site::{HTTP, Layout, PROBES, Site};
-use super::{GUARANTEE, alone};
+use super::{GUARANTEE, isolated_with_tools};
 use anyhow::ensure;
 use kms_harness::summary::figure;
 use kms_harness::test_cluster::rounds;
@@ -58,7 +58,7 @@ async fn serve_dns(socket: UdpSocket) -> anyhow::Result<()> {
 /// The holds last an hour here, so a call that meets one fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut caller = Caller::start(&site)?;
         site.run("sed -i 's/inspect-delay .*/inspect-delay 1h/' prod/us-east-1/haproxy.cfg")
@@ -79,7 +79,7 @@ async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> 
 /// The start-up lasts an hour here, so that the crash is certain to fall within it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn starting_balancer_keeps_a_connection_that_a_crashed_node_refuses() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut caller = Caller::start(&site)?;
         site.run(
@@ -110,7 +110,7 @@ async fn starting_balancer_keeps_a_connection_that_a_crashed_node_refuses() -> a
 /// A firewall closes the only node's port for callers, but not that of its probes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout {
             forwards: true,
             ..Layout::TWO_SITES
@@ -165,7 +165,7 @@ async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn maintenance_fails_no_call() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;
         let mut caller = Caller::start(&site)?;
         let (linked, single) = (
@@ -218,7 +218,7 @@ async fn maintenance_fails_no_call() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn balancer_uses_a_region_once_its_names_resolve() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut caller = Caller::start(&site)?;
         let single = encrypt(ADMIN, &site.create_key("").await?);
@@ -242,7 +242,7 @@ async fn balancer_uses_a_region_once_its_names_resolve() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_reports_a_balancer_or_a_node_that_was_left_out() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout {
             nodes: 3,
             ..Layout::TWO_SITES

@@ -3,7 +3,7 @@
 use super::applications::Applications;
 use super::caller::{Caller, on_key};
 use super::site::{ENDPOINT_PORT, Layout, Site};
-use super::{Fault, Region, WITHIN, alone, ensure_no_failures, serve, warm_up};
+use super::{Fault, Region, WITHIN, ensure_no_failures, isolated_with_tools, serve, warm_up};
 use anyhow::Context;
 use kms_harness::releases::{released_binary, unpack};
 use kms_harness::terraform::{Terraform, provider_mirror};
@@ -14,7 +14,7 @@ use std::path::Path;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn default_key_survives_either_site() -> anyhow::Result<()> {
-    alone(async || Box::pin(run(None)).await).await
+    isolated_with_tools(async || Box::pin(run(None)).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,7 +23,7 @@ async fn default_key_of_release_2e288734_survives_after_its_conversion() -> anyh
     let Some(packed) = released_binary("2e288734") else {
         return Ok(());
     };
-    alone(async || Box::pin(run(Some(&packed))).await).await
+    isolated_with_tools(async || Box::pin(run(Some(&packed))).await).await
 }
 
 async fn run(release: Option<&Path>) -> anyhow::Result<()> {

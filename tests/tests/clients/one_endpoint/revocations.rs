@@ -1,7 +1,7 @@
 //! A revocation holds wherever the balancer sends the callers.
 
-use super::alone;
 use super::caller::{ADMIN, Caller, RETRYABLE, encrypt, on_key};
+use super::isolated_with_tools;
 use super::site::{Layout, Site};
 use anyhow::{Context, ensure};
 use kms_harness::test_cluster::rounds;
@@ -65,7 +65,7 @@ async fn break_glass(site: &Site, region: &str, lost: &str) -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocks_and_disables_hold_in_an_outage_and_after_it() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut caller = Caller::start(&site)?;
         let (key, single) = (site.key_arn().to_owned(), site.create_key("").await?);
@@ -152,7 +152,7 @@ async fn blocks_and_disables_hold_in_an_outage_and_after_it() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outdated_site_gets_no_callers_after_break_glass() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut caller = Caller::start(&site)?;
         let (key, single) = (site.key_arn().to_owned(), site.create_key("").await?);
@@ -195,7 +195,7 @@ async fn outdated_site_gets_no_callers_after_break_glass() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn site_is_ready_again_after_breaking_the_glass_too() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
         let mut caller = Caller::start(&site)?;
         let single = encrypt(ADMIN, &site.create_key("").await?);
@@ -220,7 +220,7 @@ async fn site_is_ready_again_after_breaking_the_glass_too() -> anyhow::Result<()
 /// The balancer reaches us-east-1 all the time, but its peers do not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failover_moves_callers_and_the_management_of_linked_keys() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::THREE_SITES).await?;
         let mut caller = Caller::start(&site)?;
         let (key, single) = (site.key_arn().to_owned(), site.create_key("").await?);
@@ -300,7 +300,7 @@ async fn failover_moves_callers_and_the_management_of_linked_keys() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revocations_hold_after_a_partition_a_freeze_and_a_restore() -> anyhow::Result<()> {
-    alone(async || {
+    isolated_with_tools(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;
         let mut caller = Caller::start(&site)?;
         let key = site.key_arn().to_owned();

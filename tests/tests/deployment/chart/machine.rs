@@ -10,7 +10,7 @@ use kms_harness::kubernetes::program_or_skip;
 use kms_harness::namespace::isolated;
 use kms_harness::releases::{released_binary, unpack};
 use kms_harness::summary::skipped;
-use kms_harness::test_cluster::{NODES_AT_ONCE, binaries};
+use kms_harness::test_cluster::binaries;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ containerd.runtimes.runc = { runtime_type = "io.containerd.runc.v2", options = {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier"]
 async fn keys_outlive_a_deleted_pod_and_an_upgrade_under_a_kubelet() -> anyhow::Result<()> {
-    isolated(NODES_AT_ONCE.into(), async || {
+    isolated(async || {
         let Some(inputs) = Inputs::find() else {
             return Ok(());
         };

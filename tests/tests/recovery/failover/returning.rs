@@ -29,10 +29,7 @@ async fn first_verdict(cluster: &TestCluster, caller: &AwsCredentials) -> anyhow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn returning_region_never_accepts_a_deleted_access_key() -> anyhow::Result<()> {
-    let cluster = TestCluster::start("returning", &[LOST, SUCCESSOR], 1)
-        .await?
-        .alone()
-        .await?;
+    let cluster = TestCluster::start("returning", &[LOST, SUCCESSOR], 1).await?;
     cluster.create_administrator(ACCOUNT).await?;
     let (deleted, kept) = (
         new_user(&cluster, LOST, "deleted")?,

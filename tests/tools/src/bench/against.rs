@@ -22,8 +22,7 @@ struct Side {
 impl Side {
     /// Starts three nodes of `kmsd`, or else of this build.
     async fn start(kmsd: Option<&Path>) -> anyhow::Result<Self> {
-        let mut cluster = TestCluster::make("bench-against", &[REGION], 3, |_| ()).await?;
-        cluster.run_concurrently();
+        let cluster = TestCluster::make("bench-against", &[REGION], 3, |_| ()).await?;
         let kmsd = std::path::absolute(kmsd.unwrap_or(&cluster.binaries().kmsd))?;
         for node in cluster.nodes() {
             let started = cluster.node(&node).start(&kmsd, cluster.environment(&node));

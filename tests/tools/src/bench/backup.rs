@@ -42,8 +42,7 @@ struct Region {
 
 impl Region {
     async fn start(nodes: u64, sections: &str) -> anyhow::Result<Self> {
-        let mut cluster = TestCluster::make("bench", &[REGION], nodes, |_| ()).await?;
-        cluster.run_concurrently();
+        let cluster = TestCluster::make("bench", &[REGION], nodes, |_| ()).await?;
         configure(&cluster, sections)?;
         cluster.bring_up_region(REGION).await?;
         let leader = wait_for_leader(&cluster, REGION).await?;

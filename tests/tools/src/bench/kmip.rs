@@ -110,8 +110,7 @@ impl Server {
 }
 
 async fn start_concord(objects: usize, settings: &Settings) -> anyhow::Result<(TestCluster, Server)> {
-    let mut cluster = TestCluster::make("bench-kmip", &[REGION], 3, |_| ()).await?;
-    cluster.run_concurrently();
+    let cluster = TestCluster::make("bench-kmip", &[REGION], 3, |_| ()).await?;
     for node in cluster.nodes() {
         enable(&cluster, &node)?;
     }

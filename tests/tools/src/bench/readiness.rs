@@ -69,8 +69,7 @@ fn report(cluster: &TestCluster) -> anyhow::Result<[f64; 2]> {
 }
 
 async fn start(keys: u64, settings: &Settings) -> anyhow::Result<TestCluster> {
-    let mut cluster = TestCluster::make("bench-readiness", &[LOST, SUCCESSOR], 1, |_| ()).await?;
-    cluster.run_concurrently();
+    let cluster = TestCluster::make("bench-readiness", &[LOST, SUCCESSOR], 1, |_| ()).await?;
     pair_as_stand_ins(&cluster)?;
     cluster.bring_up().await?;
     cluster.kmsctl(&["council", "form"])?;

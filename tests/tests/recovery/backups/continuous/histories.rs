@@ -11,8 +11,7 @@ use kms_harness::wait::until_true;
 use std::fs;
 
 /// Plans a region with the same names and the same store as `first`.
-async fn beside(first: &mut Scene) -> anyhow::Result<Scene> {
-    first.cluster.run_concurrently();
+async fn beside(first: &Scene) -> anyhow::Result<Scene> {
     let mut second = Scene::plan("beside", 1).await?;
     second.sections.clone_from(&first.sections);
     Ok(second)
@@ -42,7 +41,7 @@ fn relations(scene: &Scene) -> anyhow::Result<Vec<String>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn second_installation_needs_a_takeover_and_deletes_nothing() -> anyhow::Result<()> {
     let mut first = Scene::plan("first", 1).await?.start().await?;
-    let mut second = beside(&mut first).await?;
+    let mut second = beside(&first).await?;
     configure(&second.cluster, &format!("{}keep = 1", second.sections))?;
     second.cluster.bring_up().await?;
     assert_fails(
@@ -242,7 +241,6 @@ async fn region_restored_without_its_store_does_not_supersede_newer_keys() -> an
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_region_does_not_claim_a_wrongly_mounted_store() -> anyhow::Result<()> {
     let mut owner = Scene::plan("owner", 1).await?.start().await?;
-    owner.cluster.run_concurrently();
     let stranger = Scene::plan("stranger", 1).await?.start().await?;
     std::os::unix::fs::symlink(&owner.folder, stranger.folder.with_extension("hidden"))?;
     toggle_mount(&stranger.folder)?;

@@ -49,8 +49,7 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(keys: u64, settings: &Settings) -> anyhow::Result<Self> {
-        let mut cluster = TestCluster::make("bench-growth", &[REGION], 3, |_| ()).await?;
-        cluster.run_concurrently();
+        let cluster = TestCluster::make("bench-growth", &[REGION], 3, |_| ()).await?;
         for node in cluster.nodes() {
             enable(&cluster, &node)?;
         }
