@@ -9,7 +9,7 @@ use kms_harness::process::wait_for_stop_signal;
 use kms_harness::summary::skipped;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::{block_device, namespace, packet_filter};
-use kms_test_tools::chaos::plan::{FaultKind, Plan};
+use kms_test_tools::chaos::plan::{FaultKind, PARTS, Plan};
 use kms_test_tools::chaos::production;
 use kms_test_tools::chaos::report::Verdict;
 use kms_test_tools::chaos::run::run;
@@ -32,6 +32,9 @@ struct Arguments {
     /// Inject about 500 faults, which takes more than an hour instead of a minute or two.
     #[arg(long)]
     long: bool,
+    /// Inject only this quarter of the long run's faults, from 1 to 4.
+    #[arg(long, requires = "long", value_parser = clap::value_parser!(u64).range(1..=PARTS))]
+    part: Option<u64>,
     /// Seed for all random choices (default: random). It does not reproduce process scheduling or timing.
     #[arg(long)]
     seed: Option<u64>,
@@ -47,7 +50,7 @@ struct Arguments {
     other_program: Option<PathBuf>,
     /// Let an operator work on an installation from `kmsctl setup`, and test what `kmsctl status` claims. Needs root,
     /// and the tools of scripts/install-test-tools.
-    #[arg(long, conflicts_with_all = ["long", "only", "other_program"])]
+    #[arg(long, conflicts_with_all = ["long", "part", "only", "other_program"])]
     production: bool,
     /// Take random steps for this long, instead of the few that CI runs.
     #[arg(long, requires = "production", value_parser = clap::value_parser!(u64).range(1..=60))]
@@ -125,6 +128,9 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     } else {
         Plan::short(seed, &regions)
     };
+    if let Some(part) = arguments.part {
+        plan.keep_part(part);
+    }
     plan.other_program.clone_from(&arguments.other_program);
     plan.steps
         .retain(|step| arguments.only.is_empty() || arguments.only.contains(&step.fault.kind));

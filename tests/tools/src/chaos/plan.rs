@@ -5,10 +5,14 @@ use clap::ValueEnum;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// The number of parts into which a long run can be split.
+pub const PARTS: u64 = 4;
 
 /// A fault to inject.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -181,6 +185,20 @@ impl Plan {
         Self::new(seed, regions, count, 5, 200..1_200, 300..3_000)
     }
 
+    /// Keeps one of [`PARTS`] parts, counted from 1. Each kind of fault is dealt out in turn, so the parts add up to
+    /// the whole plan's number of each kind, even if their seeds differ.
+    pub fn keep_part(&mut self, part: u64) {
+        let mut dealt = BTreeMap::new();
+
+        for step in std::mem::take(&mut self.steps) {
+            let count = dealt.entry(step.fault.kind).or_insert(0);
+            if *count % PARTS + 1 == part {
+                self.steps.push(step);
+            }
+            *count += 1;
+        }
+    }
+
     /// Returns how many faults of this kind are planned.
     pub fn planned(&self, kind: FaultKind) -> usize {
         self.steps.iter().filter(|step| step.fault.kind == kind).count()
@@ -283,6 +301,22 @@ mod tests {
             assert!(kind <= FaultKind::KillAll || plan.planned(kind) >= 20);
         }
         assert!(plan.planned(FaultKind::WipeAndReplace) >= 3 && plan.planned(FaultKind::StopRegion) >= 3);
+    }
+
+    #[test]
+    fn parts_add_up_to_the_long_plan_and_each_has_every_kind() {
+        for kind in FaultKind::all() {
+            let mut planned = 0;
+            for part in 1..=PARTS {
+                let mut plan = Plan::long(part, &regions());
+                plan.keep_part(part);
+
+                assert!(plan.planned(kind) > 0, "part {part} lacks {kind:?}");
+                planned += plan.planned(kind);
+            }
+
+            assert_eq!(planned, Plan::long(0, &regions()).planned(kind));
+        }
     }
 
     #[test]
