@@ -18,6 +18,11 @@ jobs:
   tests:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.long && 360 || 90 }}
+    # The long tier takes longer than one job may, so four jobs share its steps.
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(inputs.long && '[1, 2, 3, 4]' || '[1]') }}
     env:
       CONCORD_RELEASED_PROGRAMS: ${{ github.workspace }}/target/released-programs
     steps:
@@ -37,4 +42,4 @@ jobs:
         run: .ci/in-container .ci/run
       - name: Run the long tier
         if: ${{ inputs.long }}
-        run: .ci/in-container scripts/test --long
+        run: scripts/test --long --list | split --number r/${{ matrix.part }}/4 | xargs .ci/in-container scripts/test --long

@@ -7,6 +7,7 @@ mod files;
 mod kmsd_commands;
 mod layers;
 mod links;
+mod long_tier;
 mod markdown;
 mod metrics;
 mod named_commands;

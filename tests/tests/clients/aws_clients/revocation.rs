@@ -1,4 +1,4 @@
-//! A revocation is in effect on every node when the call returns. The long form runs for an hour and kills
+//! A revocation is in effect on every node when the call returns. The long form runs for 55 minutes and kills
 //! nodes meanwhile.
 
 use super::REGIONS;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 const GUARANTEE: &str = "AWS clients, rights that are taken away";
 const PROGRAM: &str = "taken_away.py";
-const LONG: Duration = Duration::from_secs(3_600);
+const LONG: Duration = Duration::from_secs(55 * 60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revocation_takes_effect_on_every_node() -> anyhow::Result<()> {
