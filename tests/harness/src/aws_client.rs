@@ -79,9 +79,10 @@ impl AwsClient {
     /// The time on the nodes' clocks.
     pub fn now(&self) -> SystemTime {
         let offset = Duration::from_millis(self.clock_offset_ms.unsigned_abs());
-        match self.clock_offset_ms < 0 {
-            true => SystemTime::now() - offset,
-            false => SystemTime::now() + offset,
+        if self.clock_offset_ms < 0 {
+            SystemTime::now() - offset
+        } else {
+            SystemTime::now() + offset
         }
     }
 

@@ -102,9 +102,10 @@ pub(crate) fn follow_stand_ins(cluster: &Cluster, node: &NodeName) -> anyhow::Re
     let has_section = |other: &NodeName| {
         std::fs::read_to_string(cluster.node(other).config()).is_ok_and(|text| text.contains(&section))
     };
-    match cluster.nodes_of(&node.region).iter().any(has_section) {
-        true => append_config(cluster, node, &section),
-        false => Ok(()),
+    if cluster.nodes_of(&node.region).iter().any(has_section) {
+        append_config(cluster, node, &section)
+    } else {
+        Ok(())
     }
 }
 

@@ -155,9 +155,10 @@ pub(crate) fn access_key_file(cluster: &Cluster) -> PathBuf {
 
 /// Makes a new node require approvals if [`enable_approvals`] was called.
 pub(crate) fn follow_approvals(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
-    match access_key_file(cluster).exists() {
-        true => require_approvals(cluster, node),
-        false => Ok(()),
+    if access_key_file(cluster).exists() {
+        require_approvals(cluster, node)
+    } else {
+        Ok(())
     }
 }
 

@@ -107,9 +107,10 @@ pub fn drop_large_packets(cluster: &Cluster, node: &NodeName, bytes: u16) -> any
     ensure_marked(cluster, node)?;
     let mut rules = FLUSH.to_owned();
     for to in cluster.nodes_of(&node.region) {
-        let from = match to == *node {
-            true => String::new(),
-            false => format!("ct mark {}", node.id),
+        let from = if to == *node {
+            String::new()
+        } else {
+            format!("ct mark {}", node.id)
         };
         let port = cluster.port(&to, Endpoint::Raft);
         for field in ["dport", "sport"] {

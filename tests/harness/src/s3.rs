@@ -178,9 +178,10 @@ impl S3Server {
 
     /// The URL of the S3 API.
     pub fn endpoint(&self) -> String {
-        match self.options.tls {
-            true => format!("https://127.0.0.1:{}", self.ports.base() + TLS_PORT),
-            false => format!("http://127.0.0.1:{}", self.ports.base()),
+        if self.options.tls {
+            format!("https://127.0.0.1:{}", self.ports.base() + TLS_PORT)
+        } else {
+            format!("http://127.0.0.1:{}", self.ports.base())
         }
     }
 

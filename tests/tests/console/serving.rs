@@ -65,9 +65,10 @@ fn asset_paths(folder: &str) -> anyhow::Result<Vec<String>> {
     for entry in std::fs::read_dir(Path::new(ASSETS).join(folder))? {
         let entry = entry?;
         let path = format!("{folder}/{}", entry.file_name().display());
-        match entry.file_type()?.is_dir() {
-            true => paths.extend(asset_paths(&path)?),
-            false => paths.push(path.replace("account/index.html", "")),
+        if entry.file_type()?.is_dir() {
+            paths.extend(asset_paths(&path)?)
+        } else {
+            paths.push(path.replace("account/index.html", ""))
         }
     }
     Ok(paths)

@@ -242,9 +242,10 @@ async fn killed_leader_fails_no_call_on_the_other_nodes() -> anyhow::Result<()> 
             callers.spawn(async move {
                 loop {
                     let is_last = is_replaced.load(Ordering::Relaxed);
-                    match changes {
-                        true => update_description(kms.clone(), key_id.clone(), CALL).await?,
-                        false => encrypt(kms.clone(), key_id.clone(), CALL).await?,
+                    if changes {
+                        update_description(kms.clone(), key_id.clone(), CALL).await?
+                    } else {
+                        encrypt(kms.clone(), key_id.clone(), CALL).await?
                     }
                     if is_last {
                         return anyhow::Ok(());

@@ -112,9 +112,10 @@ pub(super) async fn check_decisions(client: &AwsClient, rights: &Value) -> anyho
         let credentials = credentials_of(client, rights, &who).await.context(who)?;
         let request = json!({ "CiphertextBlob": decision["blob"], "EncryptionContext": decision["context"] });
         let response = client.kms(&credentials, "Decrypt", &request).await?;
-        let outcome = match response["Plaintext"] == STANDARD.encode("kept") {
-            true => "allow".to_owned(),
-            false => text(&response["__type"]),
+        let outcome = if response["Plaintext"] == STANDARD.encode("kept") {
+            "allow".to_owned()
+        } else {
+            text(&response["__type"])
         };
         anyhow::ensure!(decision["expected"] == outcome, "{decision}: {response}");
     }

@@ -77,13 +77,12 @@ fn start_with_limit(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String
     )?;
     let limit = format!("--memlock={0}:{0}", 4_u64 << 30);
     // The limit applies to root only without CAP_IPC_LOCK.
-    let mut command = match nix::unistd::Uid::effective().is_root() {
-        true => {
-            let mut command = Command::new("setpriv");
-            command.args(["--bounding-set=-ipc_lock", "--inh-caps=-ipc_lock", "prlimit"]);
-            command
-        }
-        false => Command::new("prlimit"),
+    let mut command = if nix::unistd::Uid::effective().is_root() {
+        let mut command = Command::new("setpriv");
+        command.args(["--bounding-set=-ipc_lock", "--inh-caps=-ipc_lock", "prlimit"]);
+        command
+    } else {
+        Command::new("prlimit")
     };
     let done = command
         .arg(limit)
@@ -99,9 +98,10 @@ fn start_with_limit(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String
 async fn insufficient_memlock_limit_is_detected_at_startup() -> anyhow::Result<()> {
     let (cluster, node) = one_node("memlock", "info").await?;
     let printed = start_with_limit(&cluster, &node)?;
-    match printed.starts_with("prlimit:") {
-        true => skipped(GUARANTEE, "this user may not raise RLIMIT_MEMLOCK"),
-        false => assert!(printed.contains("cannot lock memory"), "{printed}"),
+    if printed.starts_with("prlimit:") {
+        skipped(GUARANTEE, "this user may not raise RLIMIT_MEMLOCK")
+    } else {
+        assert!(printed.contains("cannot lock memory"), "{printed}")
     }
     cluster.passed();
     Ok(())

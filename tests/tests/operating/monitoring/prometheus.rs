@@ -167,12 +167,13 @@ impl Drop for Prometheus {
 
 /// Sets the `for` duration of every rule to zero, and leaves the expressions unchanged.
 fn without_delays(rules: &str) -> String {
-    let lines = rules
-        .lines()
-        .map(|line| match line.trim_start().starts_with("for: ") {
-            true => "        for: 0s",
-            false => line,
-        });
+    let lines = rules.lines().map(|line| {
+        if line.trim_start().starts_with("for: ") {
+            "        for: 0s"
+        } else {
+            line
+        }
+    });
     lines.collect::<Vec<_>>().join("\n")
 }
 

@@ -146,9 +146,10 @@ impl Opened {
 fn read_all(folder: &Path, files: &mut Vec<Vec<u8>>) -> std::io::Result<()> {
     for entry in folder.read_dir()? {
         let path = entry?.path();
-        let read = match path.is_dir() {
-            true => read_all(&path, files),
-            false => std::fs::read(&path).map(|file| files.push(file)),
+        let read = if path.is_dir() {
+            read_all(&path, files)
+        } else {
+            std::fs::read(&path).map(|file| files.push(file))
         };
         // A running node removes files.
         read.or_else(|error| {

@@ -141,9 +141,10 @@ async fn perform(operator: &mut Operator, step: &Step) -> anyhow::Result<()> {
     match step.mishap {
         Mishap::LeaveOut => {
             // A task that stops nodes itself leaves none to spare in its own site.
-            let region = match step.task.stops_nodes() {
-                true => installation::other_site(step.region),
-                false => one_of(&SITES, &mut operator.random).context("there is no site")?,
+            let region = if step.task.stops_nodes() {
+                installation::other_site(step.region)
+            } else {
+                one_of(&SITES, &mut operator.random).context("there is no site")?
             };
             let node = operator.some_node(region)?;
             operator.journal.note(&format!("{node} is down"));

@@ -83,9 +83,10 @@ impl Caller {
             return Ok(response);
         };
         let text = format!("{operation} for {}: {detail}", self.owner);
-        match RETRYABLE.contains(&code) {
-            true => bail!(text),
-            false => Err(Rejected(text).into()),
+        if RETRYABLE.contains(&code) {
+            bail!(text)
+        } else {
+            Err(Rejected(text).into())
         }
     }
 

@@ -111,13 +111,14 @@ impl Operator {
                 self.insist("kmsctl certificates renew topology.toml --out prod --force")
                     .await
             }
-            Task::ChangeSeals => match self.has_shares(region).await? {
-                true => {
+            Task::ChangeSeals => {
+                if self.has_shares(region).await? {
                     self.insist(&format!("kmsctl -c {region} seal remove {SHARES} --yes"))
                         .await
+                } else {
+                    self.insist(&self.add_shares(region)).await
                 }
-                false => self.insist(&self.add_shares(region)).await,
-            },
+            }
             Task::RotateRootKey => self.rotate_root_key(region).await,
             Task::RotateWrappingKey => {
                 self.insist(&format!("kmsctl -c {region} region rotate-wrapping-key"))
@@ -223,11 +224,11 @@ impl Operator {
     pub(super) async fn continue_rotation(&self, region: &str) -> anyhow::Result<String> {
         let (current, new) = self.root_key_ids(region).await?;
         let (safe, id) = (self.safe(region), new.unwrap_or(current));
-        let shares = match self.has_shares(region).await? {
-            true => safe
-                .share_files(&id)
-                .filter(|options| options.matches("--share-file").count() >= 3),
-            false => Some(String::new()),
+        let shares = if self.has_shares(region).await? {
+            safe.share_files(&id)
+                .filter(|options| options.matches("--share-file").count() >= 3)
+        } else {
+            Some(String::new())
         };
         Ok(match safe.key_file(&id).zip(shares) {
             Some((file, shares)) => format!(

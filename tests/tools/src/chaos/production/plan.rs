@@ -277,9 +277,10 @@ impl Plan {
 
     fn random_step(&mut self, task: Task) -> Step {
         let mishap = loop {
-            let mishap = match self.random.random_ratio(1, 3) {
-                true => Mishap::Fault(FAULTS[self.random.random_range(0..FAULTS.len())]),
-                false => Mishap::OWN[self.random.random_range(0..Mishap::OWN.len())],
+            let mishap = if self.random.random_ratio(1, 3) {
+                Mishap::Fault(FAULTS[self.random.random_range(0..FAULTS.len())])
+            } else {
+                Mishap::OWN[self.random.random_range(0..Mishap::OWN.len())]
             };
             if task.allows(mishap) {
                 break mishap;

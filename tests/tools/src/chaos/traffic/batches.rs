@@ -222,9 +222,10 @@ impl Calls<'_> {
         let items = ciphertexts.iter().enumerate().map(|(index, ciphertext)| Item {
             key: ciphertext.key.clone(),
             operation: Operation::BatchDecrypt,
-            context: match index == spoiled {
-                true => Context::from([("part".to_owned(), "wrong".to_owned())]),
-                false => ciphertext.context.clone(),
+            context: if index == spoiled {
+                Context::from([("part".to_owned(), "wrong".to_owned())])
+            } else {
+                ciphertext.context.clone()
             },
         });
         let sent = self.begin("Decrypt", items);

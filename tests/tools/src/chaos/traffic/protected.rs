@@ -117,10 +117,12 @@ impl ProtectedLoad {
         let messages = self.messages.lock().await;
         for (turn, message) in messages.iter().enumerate() {
             for region in &self.regions {
-                let expected = match message.is_revoked {
-                    false => PLAINTEXT,
-                    true if *region == message.owner => "DisabledException",
-                    true => "is standing in",
+                let expected = if !message.is_revoked {
+                    PLAINTEXT
+                } else if *region == message.owner {
+                    "DisabledException"
+                } else {
+                    "is standing in"
                 };
                 let checked = until(expected, SETTLED, || async {
                     let response = self

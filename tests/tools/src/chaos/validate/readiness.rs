@@ -123,9 +123,10 @@ fn disagreements<'a>(samples: &[&'a Sample]) -> Vec<(&'a Sample, Duration)> {
         .filter_map(|series| {
             let (first, last) = (*series.first()?, series.last()?);
             first.disagrees().then(|| {
-                let lasted = match first.served {
-                    true => last.ended - first.began,
-                    false => longest_without_success(samples, first.began, last.ended),
+                let lasted = if first.served {
+                    last.ended - first.began
+                } else {
+                    longest_without_success(samples, first.began, last.ended)
                 };
                 (first, Duration::from_micros(lasted))
             })
