@@ -10,7 +10,8 @@ impl State {
     /// the resolution or either member is unknown.
     pub fn yielded_step(&self, resolution: u64, by: &RegionName, to: &RegionName) -> Option<(Epoch, Epoch)> {
         let resolution = self.resolution(resolution)?;
-        let (by, to) = (resolution.motion.member(by)?, resolution.motion.member(to)?);
+        let by = resolution.motion.member(by)?;
+        let to = resolution.motion.member(to)?;
         Some((yielded_epoch(resolution, by), taken_epoch(resolution, to)))
     }
 }

@@ -96,9 +96,10 @@ impl Proposer {
             self.is_voting = true;
         }
         let voters: Vec<&RegionName> = self.voters.iter().collect();
-        match self.motion.is_decided_by(&self.before, &voters) {
-            true => Step::Decided,
-            false => Step::RequestVotes(self.missing(|region| self.voters.contains(region))),
+        if self.motion.is_decided_by(&self.before, &voters) {
+            Step::Decided
+        } else {
+            Step::RequestVotes(self.missing(|region| self.voters.contains(region)))
         }
     }
 

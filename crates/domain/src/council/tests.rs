@@ -110,17 +110,19 @@ impl World {
         } else {
             self.random.below(16) | 1 << n
         };
-        let members: Vec<_> = match names_lost {
-            true => before.clone(),
-            false => (0..4)
+        let members: Vec<_> = if names_lost {
+            before.clone()
+        } else {
+            (0..4)
                 .filter(|other| bits & 1 << other != 0)
                 .map(member)
-                .collect(),
+                .collect()
         };
         let names: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
-        let (order, lost) = match names_lost && names.len() > 2 {
-            true => (names.clone(), vec![names[names.len() - 1].clone()]),
-            false => (Vec::new(), Vec::new()),
+        let (order, lost) = if names_lost && names.len() > 2 {
+            (names.clone(), vec![names[names.len() - 1].clone()])
+        } else {
+            (Vec::new(), Vec::new())
         };
         let admitted = members
             .iter()

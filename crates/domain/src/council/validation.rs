@@ -74,9 +74,10 @@ pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
         .first()
         .map_or(Ok(()), |successor| state.check_not_witness(successor))?;
     let before = state.council();
-    match motion.reforms_council() {
-        true => check_founding(state, before, motion),
-        false => check_losses(before, motion, state.has_level(READMISSION_LEVEL)),
+    if motion.reforms_council() {
+        check_founding(state, before, motion)
+    } else {
+        check_losses(before, motion, state.has_level(READMISSION_LEVEL))
     }
 }
 
@@ -101,15 +102,16 @@ pub(crate) fn check_motion(state: &State, motion: &Motion) -> Result<(), KmsErro
     let over = motion
         .admitted(before)
         .find(|member| state.was_dismissed_while_lost(member));
-    if let Some(member) = over.filter(|_| state.has_level(ENDED_INCARNATIONS_LEVEL)) {
+    if let Some(member) = over
+        && state.has_level(ENDED_INCARNATIONS_LEVEL)
+    {
         return refuse(dismissed_incarnation_message(&member.region));
     }
-    let dismissed = before
+    let mut dismissed = before
         .iter()
         .filter(|member| motion.member(&member.region).is_none());
-    if let Some(here) = dismissed
-        .filter(|_| motion.is_break_glass())
-        .find(|member| !state.is_lost(&member.region))
+    if motion.is_break_glass()
+        && let Some(here) = dismissed.find(|member| !state.is_lost(&member.region))
     {
         return refuse(format!(
             "{} is not lost, so only a majority can dismiss it",
@@ -141,7 +143,8 @@ pub fn check_admission(state: &State, number: u64, motion: &Motion) -> Result<()
     }
     // A dismissed region keeps adopting resolutions, so it must be current. A restored region is exempt,
     // because it catches up only with this resolution.
-    if let Some(newest) = state.newest_resolution().filter(|_| !region.fenced)
+    if !region.fenced
+        && let Some(newest) = state.newest_resolution()
         && (state.is_council_member() || number != newest.number + 1 || motion.previous != newest.digest)
     {
         return refuse(format!(
@@ -178,7 +181,9 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     if let Some(second) = &motion.second_operator {
         let dismisses =
             motion.members.len() < before.len() && motion.members.iter().all(|m| before.contains(m));
-        if (motion.lost.is_empty() && !dismisses) || *second == motion.operator || second.is_empty() {
+        let is_allowed_action = !motion.lost.is_empty() || dismisses;
+        let has_two_operators = *second != motion.operator && !second.is_empty();
+        if !is_allowed_action || !has_two_operators {
             return refuse(
                 "break-glass needs two operators, and can only declare regions lost or dismiss them".into(),
             );
@@ -222,7 +227,8 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
 fn check_first(state: &State, motion: &Motion) -> Result<(), KmsError> {
     let missing = state.peers().find(|peer| motion.member(&peer.name).is_none());
     if let Some(peer) = missing {
-        let (region, peer) = (&current_region(state)?.name, &peer.name);
+        let region = &current_region(state)?.name;
+        let peer = &peer.name;
         return refuse(format!(
             "{region} is paired with {peer}, so the first council must include {peer}"
         ));

@@ -37,15 +37,19 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
             (incarnation, tombstone.stamp.clone(), &tombstone.proofs)
         }
     };
+    let materials = if key.key_id.is_multi_region() {
+        Vec::new()
+    } else {
+        state
+            .materials_of(*key, 0)
+            .map(|material| material.material_id)
+            .collect()
+    };
     Some(ShipmentBody::Abandoned(Box::new(Abandonment {
         incarnation: *incarnation,
         stamp,
         proofs: proofs.clone(),
-        materials: state
-            .materials_of(*key, 0)
-            .filter(|_| !key.key_id.is_multi_region())
-            .map(|material| material.material_id)
-            .collect(),
+        materials,
     })))
 }
 
@@ -245,13 +249,15 @@ fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut
         }
         // That region rejects records that are not newer than the notice, so a new replica needs a new
         // revision.
-        match is_replica {
-            true => drop(shared_change(state, changes, key)),
-            false => changes.put(Row::Key(Arc::new(key))),
+        if is_replica {
+            shared_change(state, changes, key);
+        } else {
+            changes.put(Row::Key(Arc::new(key)));
         }
     } else if let Some(tombstone) = state.tombstone(name) {
         let mut tombstone = tombstone.as_ref().clone();
-        if tombstone.abandoned.remove(from) == Some(Incarnation::NONE) && tombstone.abandoned.is_empty() {
+        let acknowledged = tombstone.abandoned.remove(from);
+        if acknowledged == Some(Incarnation::NONE) && tombstone.abandoned.is_empty() {
             // Every member has learned of the handover.
             tombstone.proofs.clear();
         }

@@ -34,7 +34,8 @@ pub(crate) fn on_record_followed(
     let mut has_found_primary = false;
     if state.is_orphan(copy) {
         resend_claim(state, changes, key);
-    } else if copy.failover.take().is_some() {
+    } else if copy.failover.is_some() {
+        copy.failover = None;
         has_found_primary = true;
         for peer in state.peers() {
             changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));

@@ -134,13 +134,12 @@ impl State {
 /// - a rotation waits only for lost regions; or
 /// - a replica was requested before the loss and has not been created, so its region now refuses it.
 fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
-    let Some(copy) = key
-        .multi_region
-        .as_deref()
-        .filter(|_| state.is_active_primary(key))
-    else {
+    let Some(copy) = key.multi_region.as_deref() else {
         return false;
     };
+    if !state.is_active_primary(key) {
+        return false;
+    }
     let pending = key.rotation.pending.as_ref();
     let prepared = pending.and_then(|pending| state.material(&key.name, &pending.material_id));
     let rotates = prepared.is_some_and(|material| is_held_where_needed(state, copy, material));
@@ -153,7 +152,8 @@ fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     }
     let owner = key.owner().and_then(|owner| copy.replicas.get(owner));
     let is_awaited = owner.is_some_and(|replica| replica.acknowledged.is_none());
-    rotates || (is_old && (is_awaited || copy.replicas.values().any(|replica| replica.creation.is_some())))
+    let has_uncreated_replica = || copy.replicas.values().any(|replica| replica.creation.is_some());
+    rotates || (is_old && (is_awaited || has_uncreated_replica()))
 }
 
 /// Finds a replica whose region was dismissed from the council while it was lost.
@@ -184,9 +184,10 @@ fn classify_key<'a>(state: &State, key: &'a Key) -> FailoverRule<'a> {
         return FailoverRule::Unaffected;
     };
     if state.is_orphan(copy) {
-        return match may_claim(state, key) {
-            true => FailoverRule::Claim,
-            false => FailoverRule::Unaffected,
+        return if may_claim(state, key) {
+            FailoverRule::Claim
+        } else {
+            FailoverRule::Unaffected
         };
     }
     match dismissed_replica(state, copy) {

@@ -99,16 +99,16 @@ impl State {
         let present = self
             .newest_resolution()
             .and_then(|newest| incarnation_in(newest))?;
+        if present.0 == incarnation {
+            return None;
+        }
         let mut resolutions = self.resolutions.values();
         resolutions
             .find(|resolution| incarnation_in(resolution).is_some_and(|other| other.0 == incarnation))?;
         let is_newer = |resolution: &&Arc<Resolution>| {
             incarnation_in(resolution).is_some_and(|other| other.0 != incarnation)
         };
-        resolutions
-            .find(is_newer)
-            .map(AsRef::as_ref)
-            .filter(|_| present.0 != incarnation)
+        resolutions.find(is_newer).map(AsRef::as_ref)
     }
 
     /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A

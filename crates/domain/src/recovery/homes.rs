@@ -141,9 +141,8 @@ pub(crate) fn check_report<M>(
         IdentityRecord::IamResource(row) => state.successor_of(&row.at_home(lost_home)),
     };
     let held = state.home_row(record.id());
-    if (held.is_none() && successor != Some(&region.name))
-        || !state.has_lost_home(lost_home, record.revision())
-    {
+    let is_misdirected = held.is_none() && successor != Some(&region.name);
+    if is_misdirected || !state.has_lost_home(lost_home, record.revision()) {
         return Err(refused(format!(
             "{} is not the successor of {lost_home}",
             region.name

@@ -22,12 +22,9 @@ pub(crate) fn accept_release(
     let epoch = &notice.stamp.epoch;
     let is_from_owner = held.owner() == Some(from) && epoch.region == *from && !state.is_lost(from);
     let is_informed = state.may_contact_peers() && epoch.generation() <= state.generation();
-    let Some(copy) = held
-        .multi_region
-        .as_deref()
-        .filter(|_| is_from_owner && is_informed)
-    else {
-        return refused(format!("{from} is not known here as the key's owner and primary"));
+    let copy = match held.multi_region.as_deref() {
+        Some(copy) if is_from_owner && is_informed => copy,
+        _ => return refused(format!("{from} is not known here as the key's owner and primary")),
     };
     // After a restore, the owner may know this copy under another incarnation.
     if notice.stamp > copy.stamp()

@@ -45,6 +45,14 @@ impl State {
         let region = self.region()?;
         let name = region.name.clone();
         let feature_level = fresh.feature_level.max(region.feature_level);
+        // A backup of a still fenced restore keeps its `as_of`: log time advances behind the fence, but the
+        // data does not.
+        let is_fenced_restore = region.fenced && region.rollback_reporters.is_empty();
+        let as_of = if is_fenced_restore {
+            region.as_of.unwrap_or(region.log_time)
+        } else {
+            region.log_time
+        };
         let region = Region {
             incarnation: fresh.incarnation,
             feature_level,
@@ -53,12 +61,7 @@ impl State {
             signing_private_wrapped: Arc::clone(&fresh.signing_private_wrapped),
             fenced: true,
             rollback_reporters: Default::default(),
-            // A backup of a still fenced restore keeps its `as_of`: log time advances behind the fence, but
-            // the data does not.
-            as_of: region
-                .as_of
-                .filter(|_| region.fenced && region.rollback_reporters.is_empty())
-                .or(Some(region.log_time)),
+            as_of: Some(as_of),
             restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
             covered_at: None,
             backup_store: None,
@@ -72,7 +75,8 @@ impl State {
             RecordId::Identity(_) => false,
         };
         // The state is changed in place, because a second copy would double the memory of a restore.
-        let (mut removed, mut changed): (Vec<RowKey>, Vec<RowKey>) = Default::default();
+        let mut removed: Vec<RowKey> = Vec::new();
+        let mut changed: Vec<RowKey> = Vec::new();
         for row in self.rows() {
             match &row {
                 // The old keys are replaced, and the old incarnation's Paxos promises do not bind the new one.

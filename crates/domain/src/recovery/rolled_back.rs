@@ -89,12 +89,12 @@ pub(crate) fn save_rolled_back_changes(
                 .any(|known| known.stamp.epoch == copy.epoch);
         copy.role == Role::Primary && (!copy.unconfirmed || is_ahead) && state.ended_by(&copy.epoch).is_some()
     };
-    let Some(copy) = copy
-        .filter(was_lost)
-        .filter(|_| state.has_level(ROLLED_BACK_CHANGES_LEVEL))
-    else {
+    let Some(copy) = copy.filter(was_lost) else {
         return;
     };
+    if !state.has_level(ROLLED_BACK_CHANGES_LEVEL) {
+        return;
+    }
     let last = copy.stamp();
     let before = state
         .rolled_back_changes
@@ -110,7 +110,9 @@ pub(crate) fn save_rolled_back_changes(
         );
         let settings = Linked::of(held)
             .filter(|own| own.protected.is_some() && !own.differences(record.linked.as_deref()).is_empty());
-        rolled_back.settings = settings.or(rolled_back.settings.take());
+        if settings.is_some() {
+            rolled_back.settings = settings;
+        }
         let own = RotationSetting::of(held);
         if own != setting {
             rolled_back.rotation = Some(own);
@@ -123,9 +125,13 @@ pub(crate) fn save_rolled_back_changes(
             .filter(|id| !named(id))
             .or(rolled_back.imported);
     }
-    let requested = copy.replicas.iter().filter(|_| held.owner().is_none());
-    let requested = requested.filter_map(|(name, replica)| Some((name.clone(), *replica.creation.clone()?)));
-    rolled_back.replicas.extend(requested);
+    if held.owner().is_none() {
+        let requested = copy
+            .replicas
+            .iter()
+            .filter_map(|(name, replica)| Some((name.clone(), *replica.creation.clone()?)));
+        rolled_back.replicas.extend(requested);
+    }
     let target = copy.handover.as_ref().map(|handover| handover.target.clone());
     rolled_back.moved_to = target.or(rolled_back.moved_to);
     if !rolled_back.is_empty() {

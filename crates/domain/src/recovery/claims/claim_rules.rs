@@ -116,11 +116,12 @@ pub(super) fn classify_claim(
         return ClaimRule::Fenced;
     }
     let Some(held) = state.key(name) else {
-        return match state.was_destroyed(name, &claim.stamp)
-            && may_report_deletion(state, region, from, name, claim)
-        {
-            true => ClaimRule::KeyDeleted,
-            false => ClaimRule::NoCopy,
+        let reports_deletion =
+            state.was_destroyed(name, &claim.stamp) && may_report_deletion(state, region, from, name, claim);
+        return if reports_deletion {
+            ClaimRule::KeyDeleted
+        } else {
+            ClaimRule::NoCopy
         };
     };
     let Some(copy) = &held.multi_region else {
@@ -188,9 +189,10 @@ impl ClaimCase<'_> {
             return ClaimRule::RestoredNotPrimary;
         }
         let Some(replica) = copy.replicas.get(self.from) else {
-            return match has_newer_record(state, copy, &claim.stamp) || self.held.owner().is_some() {
-                true => self.classify_returned(),
-                false => ClaimRule::RestoredNotWanted,
+            return if has_newer_record(state, copy, &claim.stamp) || self.held.owner().is_some() {
+                self.classify_returned()
+            } else {
+                ClaimRule::RestoredNotWanted
             };
         };
         if self.claimed_epoch_has_ended() && self.claimant_has_new_materials() {
@@ -245,9 +247,10 @@ impl ClaimCase<'_> {
         }
         if is_orphan && self.has_newer_changes() && !is_injected(Fault::NewerChangesAreIgnored) {
             // A refused record would be shipped again and again, in place of this copy's own claim.
-            return match !claim.takes_role && state.has_level(FORGOTTEN_ACTIONS_LEVEL) {
-                true => ClaimRule::NewerHere,
-                false => ClaimRule::SendNewerRecord,
+            return if !claim.takes_role && state.has_level(FORGOTTEN_ACTIONS_LEVEL) {
+                ClaimRule::NewerHere
+            } else {
+                ClaimRule::SendNewerRecord
             };
         }
         if self.missed_handover()

@@ -91,9 +91,10 @@ fn classify_progress(
     failover: &FailoverProgress,
 ) -> ClaimantRule {
     let has_yielded = |elector: &&RegionName| failover.yielded_by.contains_key(*elector);
-    let all_yielded = match is_injected(Fault::OneYieldIsEnough) {
-        true => electors(state).iter().any(has_yielded),
-        false => electors(state).iter().all(has_yielded),
+    let all_yielded = if is_injected(Fault::OneYieldIsEnough) {
+        electors(state).iter().any(has_yielded)
+    } else {
+        electors(state).iter().all(has_yielded)
     };
     if !(all_yielded && failover.claims) {
         return ClaimantRule::AwaitYields;
@@ -110,10 +111,12 @@ fn classify_progress(
         let is_accounted_for = state.is_member(primary) || state.peer(primary).is_none();
         state.copy_status(copy) == CopyStatus::Restored && is_accounted_for
     };
-    match held.multi_region.as_deref().is_some_and(is_unwanted) {
-        true if held.owner().is_some() => ClaimantRule::TakeRoleAsLast,
-        true => ClaimantRule::DiscardRestored,
-        false => ClaimantRule::AwaitPrimary,
+    if !held.multi_region.as_deref().is_some_and(is_unwanted) {
+        ClaimantRule::AwaitPrimary
+    } else if held.owner().is_some() {
+        ClaimantRule::TakeRoleAsLast
+    } else {
+        ClaimantRule::DiscardRestored
     }
 }
 
@@ -128,7 +131,9 @@ pub(super) fn advance_claim(
 ) {
     let mut key = held.clone();
     // Only the owner can release the copy of a protected key, so unfinished releases start again after the failback.
-    if let Some(copy) = key.multi_region.as_mut().filter(|_| held.owner().is_some()) {
+    if held.owner().is_some()
+        && let Some(copy) = &mut key.multi_region
+    {
         let mut released = std::mem::take(&mut copy.abandoned);
         released.retain(|name, _| !copy.replicas.contains_key(name));
         let incarnations = released.iter().map(|(name, incarnation)| (name, *incarnation));
@@ -194,7 +199,10 @@ fn take_primary_role(
     let mut key = held.clone();
     let resolution = state.resolution(failover.resolution);
     let taker = resolution.and_then(|resolution| resolution.motion.member(&region.name));
-    let (Some(copy), Some((resolution, taker))) = (&mut key.multi_region, resolution.zip(taker)) else {
+    let Some((resolution, taker)) = resolution.zip(taker) else {
+        return;
+    };
+    let Some(copy) = &mut key.multi_region else {
         return;
     };
     let epoch = taken_epoch(resolution, taker);
@@ -231,11 +239,8 @@ fn take_primary_role(
     let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
     copy.proofs.drain(..surplus);
     // A primary must outlive its replicas, so a running waiting period is suspended until they are deleted.
-    if let Some(deletion) = key
-        .deletion
-        .as_mut()
-        .filter(|_| !incarnations.is_empty() && held.owner().is_none())
-    {
+    let awaits_replicas = !incarnations.is_empty() && held.owner().is_none();
+    if awaits_replicas && let Some(deletion) = &mut key.deletion {
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
         deletion.shown_date = None;
     }
@@ -243,9 +248,8 @@ fn take_primary_role(
         start_waiting_period(&mut key, time);
     }
     // Linked replicas must not be more permissive than their new primary.
-    if let Some(link) = key
-        .link_mut()
-        .filter(|_| state.has_level(SHARED_REVOCATIONS_LEVEL))
+    if state.has_level(SHARED_REVOCATIONS_LEVEL)
+        && let Some(link) = key.link_mut()
     {
         link.enabled &= held.enabled || held.deletion.is_some();
     }

@@ -20,9 +20,12 @@ impl FailoverProgress {
     /// under which `copy` yielded, because another region may have taken the role then.
     pub(crate) fn begin(state: &State, copy: Option<&MultiRegion>) -> Self {
         let last = copy.and_then(|copy| copy.failover.as_deref());
-        let yielded = last.map_or(0, |last| match last.yielded_to.is_empty() {
-            true => last.yielded_before,
-            false => last.resolution,
+        let yielded = last.map_or(0, |last| {
+            if last.yielded_to.is_empty() {
+                last.yielded_before
+            } else {
+                last.resolution
+            }
         });
         Self {
             resolution: state.generation(),
@@ -135,7 +138,10 @@ fn copies_yet_to_yield<'a>(
 /// candidate. Unlike the electors, they include lost regions that have returned.
 pub(crate) fn regions_to_query(state: &State, held: &Key, failover: &FailoverProgress) -> Vec<RegionName> {
     let waits = failover.abstains && failover.is_free() && state.has_level(REFORM_COUNCIL_LEVEL);
-    let Some(region) = state.region().filter(|_| waits) else {
+    if !waits {
+        return Vec::new();
+    }
+    let Some(region) = state.region() else {
         return Vec::new();
     };
     let is_queried = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();

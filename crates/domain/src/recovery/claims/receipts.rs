@@ -70,9 +70,10 @@ fn classify_claim_receipt<'a>(
             })
         }
         AcceptOutcome::Gone { incarnation } if is_own(*incarnation) && is_own(receipt.incarnation) => {
-            match copy.is_some_and(|copy| copy.unconfirmed) {
-                true => ClaimReceiptRule::RestoredCopyUnwanted,
-                false => ClaimReceiptRule::ClaimantUnknown,
+            if copy.is_some_and(|copy| copy.unconfirmed) {
+                ClaimReceiptRule::RestoredCopyUnwanted
+            } else {
+                ClaimReceiptRule::ClaimantUnknown
             }
         }
         AcceptOutcome::MaterialsWanted { incarnation } => ClaimReceiptRule::MaterialsWanted(*incarnation),
@@ -101,18 +102,23 @@ pub(crate) fn apply_claim_receipt(
     let Some(mut failover) = current_failover(state, held).cloned() else {
         return;
     };
-    let (from, record) = (&receipt.from, held.name.into());
+    let from = &receipt.from;
+    let record = held.name.into();
     let rule = classify_claim_receipt(held, &failover, receipt);
     rule.mark_reached();
     match rule {
-        ClaimReceiptRule::Yielded(yielded) => drop(failover.yielded_by.insert(from.clone(), yielded)),
+        ClaimReceiptRule::Yielded(yielded) => {
+            failover.yielded_by.insert(from.clone(), yielded);
+        }
         ClaimReceiptRule::RestoredCopyUnwanted | ClaimReceiptRule::ClaimantUnknown
             if state.is_partner_copy(held) =>
         {
-            return match held.owner() == Some(from) && !state.is_lost(from) {
-                true => erase(state, held, None, changes),
-                false => push_back(state, from, &record, RetryReason::ClaimantUnknown.into(), changes),
-            };
+            if held.owner() == Some(from) && !state.is_lost(from) {
+                erase(state, held, None, changes);
+            } else {
+                push_back(state, from, &record, RetryReason::ClaimantUnknown.into(), changes);
+            }
+            return;
         }
         ClaimReceiptRule::RestoredCopyUnwanted => {
             failover.yielded_to.insert(from.clone());

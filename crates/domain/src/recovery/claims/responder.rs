@@ -23,10 +23,10 @@ use std::sync::Arc;
 impl Claim {
     /// Refuses a claim that names another resolution than the newest one here that declared a region lost.
     pub(crate) fn check_resolution(&self, state: &State) -> Result<(), AcceptOutcome> {
-        match self.resolution == state.generation() {
-            true => Ok(()),
-            false => Err(wrong_resolution(state, self)),
+        if self.resolution != state.generation() {
+            return Err(wrong_resolution(state, self));
         }
+        Ok(())
     }
 }
 
@@ -143,13 +143,16 @@ fn rejoin_replica(
         // Adopt the replicas that the lost primary had requested without the survivors' knowledge.
         let epoch = &claim.stamp.epoch;
         let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
-        let reported = claim.replicas.iter().filter(|_| was_primary);
-        // Skip restored regions: they cannot know whether that replica was deleted since, and they send their
-        // own claims for the copies that they have.
-        let reported = reported.filter(|(region, _)| !state.may_be_restored_since(region, epoch));
-        let mut incarnations: BTreeMap<RegionName, Incarnation> = reported
-            .map(|(name, incarnation)| (name.clone(), *incarnation))
-            .collect();
+        let mut incarnations = BTreeMap::new();
+        if was_primary {
+            // Skip restored regions: they cannot know whether that replica was deleted since, and they send
+            // their own claims for the copies that they have.
+            for (region, incarnation) in &claim.replicas {
+                if !state.may_be_restored_since(region, epoch) {
+                    incarnations.insert(region.clone(), *incarnation);
+                }
+            }
+        }
         incarnations.insert(from.clone(), claim.incarnation);
         incarnations.retain(|region, _| {
             let held = copy.replicas.get(region);
