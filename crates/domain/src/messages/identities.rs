@@ -27,9 +27,12 @@ pub fn ship_identity<R: Reseal>(
     id: IdentityId,
     reseal: &R,
 ) -> Result<Option<IdentityShipment<R::Sealed>>, ResealError> {
-    let Some(region) = state.region().filter(|_| state.may_contact_peers()) else {
+    let Some(region) = state.region() else {
         return Ok(None);
     };
+    if !state.may_contact_peers() {
+        return Ok(None);
+    }
     let Some(row) = state.home_row(id) else {
         return Ok(None);
     };
@@ -135,7 +138,10 @@ fn wrapped_secret<R: Reseal>(
         ));
     }
     let held = state.access_key(&record.id).and_then(|row| row.secret.as_ref());
-    let Some(encrypted) = record.secret.as_ref().filter(|_| held.is_none()) else {
+    if held.is_some() {
+        return Ok(None);
+    }
+    let Some(encrypted) = &record.secret else {
         return Ok(None);
     };
     let binding = binding_of(&record.principal, record.id, record.revision);

@@ -124,9 +124,10 @@ pub fn receive<R: Reseal>(
                 materials: rewrap_materials(state, region, peer, &shipment.key, &record, materials, reseal)?,
                 record,
                 complete: *complete,
-                known_materials: match state.has_level(FAILOVER_RECORDS_LEVEL) {
-                    true => known_materials.clone(),
-                    false => Vec::new(),
+                known_materials: if state.has_level(FAILOVER_RECORDS_LEVEL) {
+                    known_materials.clone()
+                } else {
+                    Vec::new()
                 },
                 possession: verified_possession(state, region, peer, &shipment.key, possession, reseal),
                 creation: creation

@@ -28,9 +28,12 @@ pub fn ship<R: Reseal>(
     key: &KeyName,
     reseal: &R,
 ) -> Result<Option<Shipment<R::Sealed>>, ResealError> {
-    let Some(region) = state.region().filter(|_| state.may_contact_peers()) else {
+    let Some(region) = state.region() else {
         return Ok(None);
     };
+    if !state.may_contact_peers() {
+        return Ok(None);
+    }
     let is_catching_up = state.region_status() == Some(RegionStatus::CatchingUp);
     let owes_notice = state.pending_notice(key, &peer.name).is_some();
     let body = match state.key(key) {

@@ -48,11 +48,14 @@ pub(crate) fn adopt_identity(
             changes.put(record.row(home).into());
         }
         IdentityRecord::AccessKey(record) => {
-            let held = state.access_key(&record.id).and_then(|row| row.secret.clone());
-            let secret = held
-                .or_else(|| record.secret.clone())
-                .filter(|_| record.status != AccessKeyStatus::Deleted);
-            if secret.is_none() && record.status != AccessKeyStatus::Deleted {
+            let is_deleted = record.status == AccessKeyStatus::Deleted;
+            let secret = if is_deleted {
+                None
+            } else {
+                let held = state.access_key(&record.id).and_then(|row| row.secret.clone());
+                held.or_else(|| record.secret.clone())
+            };
+            if secret.is_none() && !is_deleted {
                 return refused("the secret of the access key is missing");
             }
             changes.put(record.with_secret(secret).row(home).into());

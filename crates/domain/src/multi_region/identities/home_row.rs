@@ -121,12 +121,12 @@ fn check_revision<T: ReplicatedIdentity>(held: &T, offered: &T) -> Result<(), Id
     if held == offered {
         return Err(IdentityOutcome::Adopted { revision });
     }
-    match offered.completes(held) {
-        true => Ok(()),
-        false => Err(refused(format!(
+    if !offered.completes(held) {
+        return Err(refused(format!(
             "this region has a different record at revision {revision}"
-        ))),
+        )));
     }
+    Ok(())
 }
 
 /// Writes an identity with this region as its home, and queues it for every peer.
@@ -151,9 +151,10 @@ where
         || state
             .home_row(id)
             .is_some_and(|held| state.needs_takeover_revision(held));
-    let generation = match is_taken && state.home_row(id).is_some() {
-        true => state.generation(),
-        false => over.unwrap_or(0),
+    let generation = if is_taken && state.home_row(id).is_some() {
+        state.generation()
+    } else {
+        over.unwrap_or(0)
     };
     let revision = row.revision().max(first_counter(generation));
     let row = row.changed_by(home, revision);
@@ -171,16 +172,14 @@ pub(crate) fn is_reported(
     row: &dyn HasHome,
     peer: &RegionName,
 ) -> Option<bool> {
-    match state.has_lost_home(row.home(), row.revision()) {
-        false => (*row.home() == region.name).then_some(false),
-        true => {
-            // A queued report may be for the successor of an earlier failover.
-            let is_due = state.outbox_row(peer, &row.id().into()).is_some();
-            let is_successor = state.successor_of(row) == Some(peer);
-            let knows_less = peer != row.home() || state.was_restored(peer);
-            (knows_less && (is_due || is_successor)).then_some(true)
-        }
+    if !state.has_lost_home(row.home(), row.revision()) {
+        return (*row.home() == region.name).then_some(false);
     }
+    // A queued report may be for the successor of an earlier failover.
+    let is_due = state.outbox_row(peer, &row.id().into()).is_some();
+    let is_successor = state.successor_of(row) == Some(peer);
+    let knows_less = peer != row.home() || state.was_restored(peer);
+    (knows_less && (is_due || is_successor)).then_some(true)
 }
 
 /// Queues every identity that this region must ship or report to `peer`.

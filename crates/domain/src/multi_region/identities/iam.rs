@@ -34,13 +34,14 @@ impl ReplicatedIdentity for IamResource {
     /// Policies cannot be ordered by strictness. A deletion wins, and otherwise the most recent change does.
     fn with_stricter_status(self, other: &Self) -> Self {
         let is_newer = other.deleted || other.changed > self.changed;
-        match is_newer && !self.deleted {
-            false => self,
-            true => Self {
+        if is_newer && !self.deleted {
+            Self {
                 home: self.home,
                 revision: self.revision,
                 ..other.clone()
-            },
+            }
+        } else {
+            self
         }
     }
 
@@ -59,11 +60,11 @@ impl ReplicatedIdentity for IamResource {
         if !state.was_successor(&self.home, self.revision, &account.home, account.revision) {
             check_home(&self.home, &account.home)?;
         }
-        match state.iam_row_count() >= IAM_ROWS_MAX {
-            true => Err(refused(
+        if state.iam_row_count() >= IAM_ROWS_MAX {
+            return Err(refused(
                 "this region has reached its limit of users, groups, roles and policies",
-            )),
-            false => Ok(()),
+            ));
         }
+        Ok(())
     }
 }

@@ -42,7 +42,8 @@ impl<'a> LegacyUsers<'a> {
         access_key: &AccessKeyId,
         now: Timestamp,
     ) -> IamId {
-        let (account, name) = (principal.account(), principal.name());
+        let account = principal.account();
+        let name = principal.name();
         let mut alike = self.state.iam_named_alike(account, IamKind::User, name);
         if let Some(user) = alike.find(|user| user.name == name) {
             return user.id;
@@ -100,7 +101,9 @@ fn first_generated_users(state: &State) -> UsersByName {
     users.sort_by_key(|(user, _)| user.creation_date);
     let mut first = UsersByName::new();
     for (user, key) in users {
-        let name = (state.access_key(&key)).map_or(user.name.as_str(), |key| key.principal.name());
+        let name = state
+            .access_key(&key)
+            .map_or(user.name.as_str(), |key| key.principal.name());
         first.entry((user.account, name.to_owned())).or_insert(user.id);
     }
     first

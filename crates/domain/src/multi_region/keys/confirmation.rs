@@ -25,9 +25,10 @@ pub enum Confirmation {
 impl State {
     /// The most regions that one majority resolution can declare lost. Zero if this region is not a member.
     pub(super) fn losses_max(&self) -> usize {
-        match self.is_council_member() {
-            true => self.council().len().saturating_sub(1) / 2,
-            false => 0,
+        if self.is_council_member() {
+            self.council().len().saturating_sub(1) / 2
+        } else {
+            0
         }
     }
 

@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 /// Disables a linked copy on behalf of all copies. An active primary queues that for its replicas immediately.
 pub(crate) fn disable_all_copies(state: &State, held: &Key, disables: &[SharedDisable]) -> Changes {
-    let (mut key, mut changes) = (held.clone(), Changes::none());
+    let mut key = held.clone();
+    let mut changes = Changes::none();
     if let Some(link) = key.link_mut() {
         merge(state, &mut link.disables, disables);
         link.is_disable_pending = true;

@@ -44,7 +44,10 @@ pub(crate) fn has_revoked_record(state: &State, copy: &MultiRegion) -> bool {
     }
     let has_ended = state.is_break_glass() && state.ended_by(&copy.epoch).is_some();
     let is_checked = has_ended && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
-    let Some(takeover) = copy.takeovers.last().filter(|_| is_checked) else {
+    if !is_checked {
+        return false;
+    }
+    let Some(takeover) = copy.takeovers.last() else {
         return false;
     };
     let mut taken = Vec::new();
@@ -115,7 +118,10 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
     let is_ended = state
         .ended_by(held)
         .is_some_and(|ended| ended <= next.generation());
-    let resolution = state.resolution(next.generation()).filter(|_| is_ended);
+    if !is_ended {
+        return false;
+    }
+    let resolution = state.resolution(next.generation());
     let Some((resolution, taker)) = resolution.and_then(|r| Some((r, r.motion.member(&next.region)?))) else {
         return false;
     };
@@ -124,9 +130,10 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
     // All electors may have been replaced by new incarnations since. Still require at least one member's
     // yield.
     let mut members = resolution.motion.members.iter();
-    let has_any_yield = match state.has_level(READMISSION_LEVEL) {
-        true => members.any(has_yielded),
-        false => electors.peek().is_some(),
+    let has_any_yield = if state.has_level(READMISSION_LEVEL) {
+        members.any(has_yielded)
+    } else {
+        electors.peek().is_some()
     };
     *next == taken_epoch(resolution, taker) && has_any_yield && electors.all(has_yielded)
 }
@@ -160,9 +167,10 @@ pub(crate) fn signer_of<'a>(
         let member = state.resolution(proof.to.generation())?.motion.member(from)?;
         return Some(&member.signing_public);
     }
-    match *from == region.name {
-        true => Some(&region.signing_public),
-        false => state.peer(from).map(|peer| &peer.signing_public),
+    if *from == region.name {
+        Some(&region.signing_public)
+    } else {
+        state.peer(from).map(|peer| &peer.signing_public)
     }
 }
 

@@ -42,7 +42,8 @@ pub(crate) fn examine<'a>(
 ) -> Result<RecordAction<'a>, AcceptOutcome> {
     let rule = classify_record(state, view);
     rule.mark_reached();
-    let (epoch, account) = (&view.record.stamp.epoch, view.key.account);
+    let epoch = &view.record.stamp.epoch;
+    let account = view.key.account;
     let over_quota = || replica_rejected("the account has reached its key quota in this region");
     Err(match rule {
         RecordRule::Follow(key) => return Ok(RecordAction::Follow(key)),

@@ -22,9 +22,10 @@ impl State {
     /// resolution cannot end it if the target was once lost.
     pub fn next_counter(&self, epoch: &Epoch) -> u64 {
         let next = epoch.counter.saturating_add(1);
-        match is_injected(Fault::MovesKeepTheirGeneration) {
-            true => next,
-            false => next.max(first_counter(self.generation())),
+        if is_injected(Fault::MovesKeepTheirGeneration) {
+            next
+        } else {
+            next.max(first_counter(self.generation()))
         }
     }
 

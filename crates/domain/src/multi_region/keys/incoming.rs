@@ -130,13 +130,10 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             return Err(refused("the handover does not name a replica at the next epoch"));
         }
     }
-    if record.takeovers.len() > TAKEOVERS_MAX
-        || record.lost_copies.len() > REPLICAS_PER_KEY_MAX
-        || !record
-            .excluded
-            .iter()
-            .all(|name| record.replicas.contains_key(name))
-    {
+    let exceeds_limits =
+        record.takeovers.len() > TAKEOVERS_MAX || record.lost_copies.len() > REPLICAS_PER_KEY_MAX;
+    let is_replica = |name: &RegionName| record.replicas.contains_key(name);
+    if exceeds_limits || !record.excluded.iter().all(is_replica) {
         return Err(refused(
             "the record's failover history, lost replicas or exclusions are invalid",
         ));
@@ -157,13 +154,13 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
 /// to generated material.
 fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     let imported = record.origin == KeyOrigin::External;
-    let Some(import) = record.import.as_ref().filter(|_| imported) else {
-        return match imported || record.import.is_some() {
-            true => Err(refused(
-                "the record's import data does not match the key's origin",
-            )),
-            false => Ok(()),
-        };
+    if imported != record.import.is_some() {
+        return Err(refused(
+            "the record's import data does not match the key's origin",
+        ));
+    }
+    let Some(import) = &record.import else {
+        return Ok(());
     };
     if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
         return Err(refused("the record lists more key materials than a key may have"));

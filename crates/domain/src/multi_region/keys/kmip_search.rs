@@ -95,14 +95,18 @@ impl State {
     pub fn kmip_coverage(&self, log_index: u64) -> KmipCoverage {
         let (mut copies, holders) = self.full_kmip_quorum();
         // Only its lost primary knew which replicas of an orphan exist.
-        let mut exceptions: BTreeSet<_> = (self.derived.kmip.placements())
+        let mut exceptions: BTreeSet<_> = self
+            .derived
+            .kmip
+            .placements()
             .filter(|(_, group)| {
                 self.ended_by(&group.epoch).is_some() || self.are_too_few_kmip_copies(group.holders.iter())
             })
             .map(|(scope, _)| scope.clone())
             .collect();
         if exceptions.len() > KMIP_EXCEPTIONS_MAX || self.check_fence().is_err() {
-            (copies, exceptions) = (0, BTreeSet::new());
+            copies = 0;
+            exceptions = BTreeSet::new();
         }
         KmipCoverage {
             log_index,
@@ -135,7 +139,10 @@ impl State {
     /// scope. An object may repeat. A healthy region has almost none.
     pub fn suspect_kmip_objects(&self) -> impl Iterator<Item = (&Key, &KmipObject)> {
         let own = self.region().map(|own| &own.name);
-        let in_mixed_scopes = (self.derived.kmip.placements())
+        let in_mixed_scopes = self
+            .derived
+            .kmip
+            .placements()
             .filter(move |(_, group)| {
                 Some(&group.epoch.region) == own && self.are_too_few_kmip_copies(group.intended.iter())
             })
@@ -151,7 +158,9 @@ impl State {
         let applicable = |row: &KmipRegion| {
             let coverage = row.coverage.as_ref()?;
             let is_exception = coverage.exceptions.contains(scope)
-                || (row.reservations.iter())
+                || row
+                    .reservations
+                    .iter()
                     .any(|held| held.has_too_few_copies && held.is_in(scope.account, &scope.scope));
             (!is_exception).then(|| KmipRegion {
                 region: row.region.clone(),
@@ -178,7 +187,8 @@ impl State {
         scope: &AccountScope,
         replies: &[KmipReply],
     ) -> bool {
-        let searched: Vec<Incarnation> = (replies.iter())
+        let searched: Vec<Incarnation> = replies
+            .iter()
             .filter_map(|reply| self.current_incarnation(&reply.region))
             .chain(self.region().map(|own| own.incarnation))
             .collect();
@@ -232,10 +242,11 @@ impl State {
         matches.sort_by_key(|found| (found.position(), !found.is_shared));
         matches.dedup_by_key(|found| found.key_id);
         matches.truncate(count);
-        let end = matches
-            .last()
-            .filter(|_| matches.len() == count)
-            .map(KmipMatch::position);
+        let end = if matches.len() == count {
+            matches.last().map(KmipMatch::position)
+        } else {
+            None
+        };
         let unshared = matches.iter().find(|found| !found.is_shared);
         let has_gap = |reply: &&KmipReply| {
             let reaches_end = end
@@ -261,7 +272,8 @@ impl State {
         command: &'a ReserveKmipChange,
     ) -> impl Iterator<Item = (&'a RegionName, &'a KmipReservation)> {
         let new = &command.reservation;
-        (self.kmip_regions.values())
+        self.kmip_regions
+            .values()
             .filter(|row| row.region != command.region && self.kmip_region(&row.region).is_some())
             .flat_map(|row| row.reservations.iter().map(|held| (&row.region, held)))
             .filter(|(_, held)| {

@@ -88,8 +88,12 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     link.is_disable_pending &= !matches!(how, Touch::Enables);
     match how {
         _ if !link.in_force => {}
-        Touch::GainsAlias(alias) => drop(link.aliases.insert(alias.clone())),
-        Touch::LosesAlias(alias) => drop(link.aliases.remove(alias)),
+        Touch::GainsAlias(alias) => {
+            link.aliases.insert(alias.clone());
+        }
+        Touch::LosesAlias(alias) => {
+            link.aliases.remove(alias);
+        }
         Touch::Enables => link.enabled = true,
         Touch::Disables => link.enabled &= !decides,
         Touch::Settings | Touch::SchedulesDeletion => {}
@@ -104,13 +108,13 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         return Ok(());
     }
     let (_, arn) = state.existing_key(name)?;
-    if let Some(owner) = held.owner().filter(|_| !decides) {
-        return Err(match held.is_replica() {
-            true => KmsError::UnsupportedOperation(format!(
-                "{arn} has failed over. Make this change after `kmsctl disaster give-back {owner}` in its primary region."
-            )),
-            false => KmsError::KeyUnavailable(arn),
-        });
+    if !decides && let Some(owner) = held.owner() {
+        if !held.is_replica() {
+            return Err(KmsError::KeyUnavailable(arn));
+        }
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{arn} has failed over. Make this change after `kmsctl disaster give-back {owner}` in its primary region."
+        )));
     }
     if !decides {
         return Err(KmsError::UnsupportedOperation(format!(
@@ -156,7 +160,8 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     let may_enable = linked.enabled && !link.is_disable_pending;
     link.enabled = linked.enabled;
     if key.enabled && !linked.enabled && key.deletion.is_none() {
-        (key.enabled, link.has_disabled) = (false, true);
+        key.enabled = false;
+        link.has_disabled = true;
         changes.effect(Effect::Evict {
             key: key.name,
             material: None,

@@ -69,28 +69,28 @@ pub(crate) fn record_body<R: Reseal>(
         .as_deref()
         .filter(|copy| copy.role == Role::Primary);
     let replica = copy.and_then(|copy| copy.replicas.get(&peer.name));
-    match (shared_record(state, key), replica) {
-        (Some(record), Some(replica)) => {
-            let addressee = (replica.incarnation, replica.creation.as_deref().cloned());
-            let body = record_for(state, region, peer, key, record, addressee, reseal)?;
-            // A restored replica may lack the proofs for later handovers, and accepts a proof of possession
-            // instead.
-            let may_be_restored = replica.acknowledged.is_none()
-                && (replica.creation.is_none() || key.owner() == Some(&peer.name));
-            let newest = state.generation();
-            let context = PossessionContext {
-                holder: (&region.name, region.incarnation),
-                verifier: (&peer.name, peer.incarnation),
-                resolution: newest,
-            };
-            let oldest = state.materials_of(key.name, 0).next();
-            let proof = oldest.filter(|_| may_be_restored && newest > 0);
-            let proof =
-                proof.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal));
-            Ok(body.map(|body| with_possession(body, proof)))
-        }
-        _ => Ok(None),
-    }
+    let Some((record, replica)) = shared_record(state, key).zip(replica) else {
+        return Ok(None);
+    };
+    let addressee = (replica.incarnation, replica.creation.as_deref().cloned());
+    let body = record_for(state, region, peer, key, record, addressee, reseal)?;
+    // A restored replica may lack the proofs for later handovers, and accepts a proof of possession
+    // instead.
+    let may_be_restored =
+        replica.acknowledged.is_none() && (replica.creation.is_none() || key.owner() == Some(&peer.name));
+    let newest = state.generation();
+    let proof = if may_be_restored && newest > 0 {
+        let context = PossessionContext {
+            holder: (&region.name, region.incarnation),
+            verifier: (&peer.name, peer.incarnation),
+            resolution: newest,
+        };
+        let oldest = state.materials_of(key.name, 0).next();
+        oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal))
+    } else {
+        None
+    };
+    Ok(body.map(|body| with_possession(body, proof)))
 }
 
 pub(crate) fn with_possession<S>(
@@ -164,14 +164,18 @@ pub(crate) fn record_for<R: Reseal>(
             .replicas
             .get(&peer.name)
             .is_some_and(|replica| replica.excluded);
-    let known_materials = state.materials_of(key.name, 0).filter(|_| missed_some);
+    let known_materials = if missed_some {
+        state.materials_of(key.name, 0).map(|m| known(m)).collect()
+    } else {
+        Vec::new()
+    };
     Ok(Some(ShipmentBody::Record {
         record: Box::new(record),
         replica_incarnation,
         materials,
         complete,
         possession: None,
-        known_materials: known_materials.map(|m| known(m)).collect(),
+        known_materials,
         creation,
         proofs: multi_region.proofs.clone(),
     }))

@@ -42,7 +42,9 @@ pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
 pub(crate) fn convert_as_restored(state: &State, region: &Region, held: &Key, changes: &mut Changes) {
     let mut key = convert(state, region, held);
     if let Some(copy) = &mut key.multi_region {
-        (copy.epoch.counter, copy.epoch_promised, copy.unconfirmed) = (0, 0, true);
+        copy.epoch.counter = 0;
+        copy.epoch_promised = 0;
+        copy.unconfirmed = true;
     }
     changes.put(Row::Key(Arc::new(key)));
 }
@@ -101,8 +103,10 @@ pub(super) fn follow_settings(
         is_final: false,
         ..deletion
     });
-    let has_new_names =
-        !is_partner && follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
+    let mut has_new_names = false;
+    if !is_partner {
+        has_new_names = follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
+    }
     key.set_link(Some(Link {
         aliases: linked.aliases.clone(),
         enabled: linked.enabled,
@@ -123,12 +127,19 @@ pub(crate) fn missing_copies(state: &State, key: &Key) -> Vec<RegionName> {
     let Some((owner, copy)) = key.owner().zip(key.multi_region.as_deref()) else {
         return Vec::new();
     };
-    let partners = state
-        .partners_of(key.name.account)
-        .filter(|_| !state.is_partner_copy(key));
-    (partners.into_iter().flatten().chain([owner]))
+    if !state.has_role(key) || key.was_destroyed() {
+        return Vec::new();
+    }
+    let partners = if state.is_partner_copy(key) {
+        None
+    } else {
+        state.partners_of(key.name.account)
+    };
+    partners
+        .into_iter()
+        .flatten()
+        .chain([owner])
         .filter(|region| !copy.replicas.contains_key(region) && can_hold(state, region))
-        .filter(|_| state.has_role(key) && !key.was_destroyed())
         .cloned()
         .collect()
 }

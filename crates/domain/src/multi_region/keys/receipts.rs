@@ -154,7 +154,8 @@ fn record_holding(
         let reason = RetryReason::ReplicaNotCurrent.into();
         push_back(state, &receipt.from, &key.name.into(), reason, changes);
     }
-    if complete_rotation_if_held(state, changes, &mut key, proposal.time) || returns {
+    let has_rotated = complete_rotation_if_held(state, changes, &mut key, proposal.time);
+    if has_rotated || returns {
         shared_change(state, changes, key);
     } else {
         changes.put(Row::Key(Arc::new(key)));

@@ -125,7 +125,8 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     let Some(copy) = &key.multi_region else {
         return RecordRule::NotMultiRegion;
     };
-    let (record, known) = (view.record, copy.stamp());
+    let record = view.record;
+    let known = copy.stamp();
     // A protected key has one copy in each region, whichever request created it.
     let is_renamed =
         key.owner().is_some() && view.creation.is_some() && record.stamp > known && !has_ended(state, view);
@@ -140,9 +141,10 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
         };
     }
     if record.stamp < known && !is_injected(Fault::OlderRecordsReplaceNewer) {
-        return match merges_lost_materials(state, view, key, copy) {
-            true => RecordRule::MergeLostMaterials(key),
-            false => RecordRule::Outdated(known),
+        return if merges_lost_materials(state, view, key, copy) {
+            RecordRule::MergeLostMaterials(key)
+        } else {
+            RecordRule::Outdated(known)
         };
     }
     if let Some(rule) = classify_generation(state, view, Some(key)) {
@@ -152,9 +154,10 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     if let Some(rule) = classify_owner(state, view, copy)
         && !is_confirmed_by(view, key, copy)
     {
-        return match merges_split_brain_materials(state, view, key, copy) {
-            true => RecordRule::MergeSplitBrainMaterials(key),
-            false => rule,
+        return if merges_split_brain_materials(state, view, key, copy) {
+            RecordRule::MergeSplitBrainMaterials(key)
+        } else {
+            rule
         };
     }
     if accepts_lost_materials(state, key)
@@ -169,10 +172,8 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
         .is_some_and(|(held, shipped)| {
             !held.is_same_object(shipped) || key.current_material != record.current_material
         });
-    if (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin)
-        || replaces_object
-        || record.owner() != key.owner()
-    {
+    let changes_type = (record.spec, record.usage, record.origin) != (key.spec, key.usage, key.origin);
+    if changes_type || replaces_object || record.owner() != key.owner() {
         return RecordRule::ImmutableFieldChanged;
     }
     match view.offered_here(state) {
@@ -212,9 +213,10 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     let Some(creation) = view.creation else {
         // Only a lost primary knew the parameters, or the replica was created after this region's backup.
         let was_restored = state.has_level(READMISSION_LEVEL) && state.is_readmitted();
-        return match generation > 0 || was_restored {
-            true => RecordRule::NeverCreated,
-            false => RecordRule::CreationMissing,
+        return if generation > 0 || was_restored {
+            RecordRule::NeverCreated
+        } else {
+            RecordRule::CreationMissing
         };
     };
     if generation < state.generation() {
@@ -228,9 +230,10 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
         return RecordRule::AccountInactive;
     }
     if state.key_count_of(view.key.account) >= keys_per_account() {
-        return match state.has_level(DECLINES_LEVEL) && owner.is_none() {
-            true => RecordRule::QuotaReached,
-            false => RecordRule::QuotaReachedRetry,
+        return if state.has_level(DECLINES_LEVEL) && owner.is_none() {
+            RecordRule::QuotaReached
+        } else {
+            RecordRule::QuotaReachedRetry
         };
     }
     RecordRule::Create

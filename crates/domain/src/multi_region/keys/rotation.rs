@@ -60,10 +60,10 @@ fn is_not_waited_for(state: &State, region: &RegionName, replica: &Replica) -> b
 /// that is excluded or declared lost, and the copy may not know that yet. Only a primary outside any council
 /// is sure to have every material.
 pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionName> {
-    let copy = key
-        .multi_region
-        .iter()
-        .filter(|_| !state.has_role(key) || state.is_council_member());
+    if state.has_role(key) && !state.is_council_member() {
+        return BTreeSet::new();
+    }
+    let copy = key.multi_region.iter();
     let others = copy.flat_map(|copy| last_holders(copy).chain(copy.replicas.keys()));
     others.filter(|region| state.peer(region).is_some()).collect()
 }

@@ -17,7 +17,8 @@ pub(crate) fn shared_change(state: &State, changes: &mut Changes, mut key: Key) 
     let mut reply = Reply::Done;
     let decides = state.is_active_primary(&key);
     if let Some(link) = key.link_mut().filter(|link| decides && link.is_disable_pending) {
-        (link.enabled, link.is_disable_pending) = (false, false);
+        link.enabled = false;
+        link.is_disable_pending = false;
     }
     if let Some(multi_region) = &mut key.multi_region {
         multi_region.shared_revision = multi_region.shared_revision.saturating_add(1);
