@@ -97,12 +97,13 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
         return Ok((crate::Reply::Done, changes));
     }
     let (mut key, mut object) = primary(state, name)?;
-    if key.deletion.take().is_none() {
+    if key.deletion.is_none() {
         return Err(KmsError::Validation(format!(
             "object {} is not destroyed",
             name.key_id
         )));
     }
+    key.deletion = None;
     if !object.is_destroyed() {
         return write(state, key, &object);
     }

@@ -65,10 +65,9 @@ pub(crate) fn reserve(state: &State, command: &ReserveKmipChange) -> Outcome {
         let oldest = row
             .reservations
             .iter()
-            .position(|held| !held.is_recent(new.at) && !held.has_too_few_copies);
-        row.reservations.remove(
-            oldest.ok_or_else(|| KmsError::LimitExceeded("too many KMIP changes are in progress".into()))?,
-        );
+            .position(|held| !held.is_recent(new.at) && !held.has_too_few_copies)
+            .ok_or_else(|| KmsError::LimitExceeded("too many KMIP changes are in progress".into()))?;
+        row.reservations.remove(oldest);
     }
     row.reservations.push(new.clone());
     let mut changes = Changes::none();

@@ -62,12 +62,15 @@ pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, c
     let is_new = |key: &Key| {
         key.is_convertible() && state.is_protected(key.name.account) && state.key(&key.name).is_none()
     };
-    let keys: Vec<Key> = (changes.keys_mut())
+    let keys: Vec<Key> = changes
+        .keys_mut()
         .filter(|key| is_new(key) || !missing_copies(state, key).is_empty())
         .map(|key| Key::clone(key))
         .collect();
     for mut key in keys {
-        if let Some(region) = state.region().filter(|_| key.is_convertible()) {
+        if key.is_convertible()
+            && let Some(region) = state.region()
+        {
             key = convert(state, region, &key);
         }
         match (command, key.link_mut()) {

@@ -163,12 +163,12 @@ fn check_account(state: &State, account: AccountId) -> Result<(), KmsError> {
         Some(row) => row.status != AccountStatus::Deleted,
         None => state.key_count_of(account) > 0,
     };
-    match exists {
-        true => Ok(()),
-        false => Err(KmsError::NotFound(format!(
+    if !exists {
+        return Err(KmsError::NotFound(format!(
             "account {account} does not exist in this region"
-        ))),
+        )));
     }
+    Ok(())
 }
 
 /// The proxy needs symmetric material that this region holds. A key that is disabled or awaits its import may

@@ -13,11 +13,13 @@ impl State {
 }
 
 pub(crate) fn put(state: &State, command: &PutRevocationList) -> Outcome {
-    let (mut changes, mut bytes) = (Changes::none(), command.list.der.len());
+    let mut changes = Changes::none();
+    let mut bytes = command.list.der.len();
     for old in state.revocation_lists().filter(|old| old.id != command.list.id) {
-        match command.replaces.contains(&old.id) {
-            true => changes.remove(RowKey::RevocationList(old.id)),
-            false => bytes += old.der.len(),
+        if command.replaces.contains(&old.id) {
+            changes.remove(RowKey::RevocationList(old.id));
+        } else {
+            bytes += old.der.len();
         }
     }
     if bytes > REVOCATION_LISTS_BYTES_MAX {

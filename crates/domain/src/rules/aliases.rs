@@ -57,7 +57,9 @@ pub(crate) fn next_revision(state: &State, changes: &mut Changes) -> Result<u64,
 /// Invalidates the guards that read a key whose aliases changed, because policy conditions can depend on
 /// aliases.
 pub(crate) fn record_alias_change(state: &State, changes: &mut Changes, key: &KeyName) {
-    if let Some(key) = state.key(key).filter(|_| state.has_level(IAM_LEVEL)) {
+    if state.has_level(IAM_LEVEL)
+        && let Some(key) = state.key(key)
+    {
         replace_key(changes, key, Key::raise_authz_revision);
     }
 }

@@ -24,11 +24,13 @@ pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
         .try_for_each(|name| check_name(IamKind::Policy, name))?;
     check_fields(row)?;
     row.provider.as_ref().map_or(Ok(()), check_provider)?;
-    let over = |what: &str, count: usize, max: usize| match count > max {
-        true => Err(KmsError::LimitExceeded(format!(
-            "Cannot exceed quota for {what}: {max}"
-        ))),
-        false => Ok(()),
+    let over = |what: &str, count: usize, max: usize| {
+        if count > max {
+            return Err(KmsError::LimitExceeded(format!(
+                "Cannot exceed quota for {what}: {max}"
+            )));
+        }
+        Ok(())
     };
     let attached = row.attached_policies.len();
     over("PoliciesPerPrincipal", attached, ATTACHED_POLICIES_MAX)?;
@@ -40,7 +42,8 @@ pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
     over("GroupsPerUser", row.groups.len(), GROUPS_PER_USER_MAX)?;
     over("VersionsPerPolicy", row.versions.len(), POLICY_VERSIONS_MAX)?;
     if let Some(provider) = &row.provider {
-        let (ids, thumbprints) = (provider.client_ids.len(), provider.thumbprints.len());
+        let ids = provider.client_ids.len();
+        let thumbprints = provider.thumbprints.len();
         over("ClientIdsPerOpenIdConnectProvider", ids, CLIENT_IDS_MAX)?;
         over(
             "ThumbprintsPerOpenIdConnectProvider",
@@ -80,13 +83,14 @@ fn check_address(address: &str) -> Result<(), KmsError> {
         .bytes()
         .next()
         .is_some_and(|byte| byte.is_ascii_alphanumeric());
-    match begins && address.len() <= PROVIDER_ADDRESS_CHARS_MAX && address.bytes().all(allowed) {
-        true => Ok(()),
-        false => Err(KmsError::Validation(format!(
+    let is_valid = begins && address.len() <= PROVIDER_ADDRESS_CHARS_MAX && address.bytes().all(allowed);
+    if !is_valid {
+        return Err(KmsError::Validation(format!(
             "Invalid Open ID Connect Provider URL: it must be https:// followed by a host and an optional \
              path, in at most {PROVIDER_ADDRESS_CHARS_MAX} letters, digits and -._~:/ characters"
-        ))),
+        )));
     }
+    Ok(())
 }
 
 fn check_provider(provider: &Provider) -> Result<(), KmsError> {
@@ -96,12 +100,12 @@ fn check_provider(provider: &Provider) -> Result<(), KmsError> {
         return Err(KmsError::Validation(text));
     }
     let is_thumbprint = |text: &String| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    match provider.thumbprints.iter().all(is_thumbprint) {
-        true => Ok(()),
-        false => Err(KmsError::Validation(
+    if !provider.thumbprints.iter().all(is_thumbprint) {
+        return Err(KmsError::Validation(
             "A thumbprint must be 40 hexadecimal digits".into(),
-        )),
+        ));
     }
+    Ok(())
 }
 
 /// Validates an IAM path.
@@ -143,13 +147,13 @@ fn check_fields(row: &IamResource) -> Result<(), KmsError> {
             !has_permissions && row.trust.is_none() && row.groups.is_empty() && row.boundary.is_none()
         }
     };
-    match is_valid {
-        true => Ok(()),
-        false => Err(KmsError::Validation(format!(
+    if !is_valid {
+        return Err(KmsError::Validation(format!(
             "the {} lacks a required field, or has a field of another kind of IAM resource",
             row.kind().as_str()
-        ))),
+        )));
     }
+    Ok(())
 }
 
 fn text_bytes(row: &IamResource) -> usize {

@@ -65,14 +65,19 @@ pub(crate) fn home_access_key<'a>(
 }
 
 fn check_home(state: &State, id: IdentityId, row: &dyn HasHome, region: &Region) -> Result<(), KmsError> {
-    let (home, successor) = (row.home(), state.successor_of(row));
-    match state.has_lost_home(home, row.revision()) {
-        true if successor == Some(&region.name) => Err(KmsError::IdentityConflict(format!(
-            "the home region of {id}, {home}, was lost, and failover to this region is still in progress; \
-             try again"
-        ))),
-        true => Err(KmsError::NotHomeRegion(id, successor.unwrap_or(home).clone())),
-        false if *home == region.name => Ok(()),
-        false => Err(KmsError::NotHomeRegion(id, home.clone())),
+    let home = row.home();
+    let successor = state.successor_of(row);
+    if state.has_lost_home(home, row.revision()) {
+        if successor == Some(&region.name) {
+            return Err(KmsError::IdentityConflict(format!(
+                "the home region of {id}, {home}, was lost, and failover to this region is still in \
+                 progress; try again"
+            )));
+        }
+        return Err(KmsError::NotHomeRegion(id, successor.unwrap_or(home).clone()));
     }
+    if *home != region.name {
+        return Err(KmsError::NotHomeRegion(id, home.clone()));
+    }
+    Ok(())
 }

@@ -140,7 +140,8 @@ pub fn tags_from_list(list: &[(String, String)]) -> Result<Tags, KmsError> {
     let mut tags = Tags::new();
     for (key, value) in list {
         check_tag(key, value)?;
-        if tags.insert(key.clone(), value.clone()).is_some() {
+        let previous = tags.insert(key.clone(), value.clone());
+        if previous.is_some() {
             return Err(KmsError::Tag("Duplicate tag keys".into()));
         }
     }

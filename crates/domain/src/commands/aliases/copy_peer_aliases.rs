@@ -11,9 +11,10 @@ pub(crate) fn handle(state: &State, command: &CopyPeerAliases) -> Outcome {
             .site(&alias.region)
             .ok_or_else(|| KmsError::RegionNotPaired(alias.region.clone()))?;
         let row = Row::PeerAlias(alias.clone().into());
-        match command.removes {
-            true => changes.remove(row.key()),
-            false => changes.put(row),
+        if command.removes {
+            changes.remove(row.key());
+        } else {
+            changes.put(row);
         }
     }
     Ok((Reply::Done, changes))

@@ -16,9 +16,10 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
     current_region(state)?;
     if let Some(held) = state.resolution(resolution.number) {
-        return match held.digest == resolution.digest {
-            true => Ok((Reply::Done, Changes::none())),
-            false => refuse("this region already has a different resolution with that number"),
+        return if held.digest == resolution.digest {
+            Ok((Reply::Done, Changes::none()))
+        } else {
+            refuse("this region already has a different resolution with that number")
         };
     }
     let newest = state.newest_resolution();

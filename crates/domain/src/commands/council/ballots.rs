@@ -86,11 +86,13 @@ fn check_ballot(
     }
     state.check_not_witness(&ballot.region)?;
     let council = state.council();
-    let may_propose = match council.is_empty() || may_reform {
-        true => ballot.region == region.name || state.peer(&ballot.region).is_some(),
-        false => council.iter().any(|member| member.region == ballot.region),
+    let is_forming = council.is_empty() || may_reform;
+    let may_propose = if is_forming {
+        ballot.region == region.name || state.peer(&ballot.region).is_some()
+    } else {
+        council.iter().any(|member| member.region == ballot.region)
     };
-    if !may_propose || !(council.is_empty() || may_reform || state.is_council_member()) {
+    if !may_propose || !(is_forming || state.is_council_member()) {
         return refuse("only council members can propose resolutions and vote");
     }
     let row = state.ballot(number);

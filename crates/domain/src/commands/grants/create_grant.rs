@@ -41,11 +41,11 @@ fn check(grant: &Grant) -> Result<(), KmsError> {
     let is_valid = grant.name.chars().count() <= GRANT_NAME_CHARS_MAX
         && pairs <= GRANT_CONSTRAINT_PAIRS_MAX
         && !grant.operations.is_empty();
-    match is_valid {
-        true => Ok(()),
-        false => Err(KmsError::Validation(format!(
+    if !is_valid {
+        return Err(KmsError::Validation(format!(
             "a grant must have at least one operation, a name of at most {GRANT_NAME_CHARS_MAX} characters, \
              and at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs in its constraint"
-        ))),
+        )));
     }
+    Ok(())
 }

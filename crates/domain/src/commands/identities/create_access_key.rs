@@ -60,9 +60,10 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
 /// Checks that the user has not been deleted since the proposer read it.
 fn existing_user(state: &State, command: &CreateAccessKey, user: IamId) -> Result<IamId, KmsError> {
     let row = state.iam_resource(&user);
-    match row.is_some_and(|row| !row.deleted && row.account == command.principal.account()) {
-        true => Ok(user),
-        false => Err(KmsError::StaleGuard),
+    if row.is_some_and(|row| !row.deleted && row.account == command.principal.account()) {
+        Ok(user)
+    } else {
+        Err(KmsError::StaleGuard)
     }
 }
 

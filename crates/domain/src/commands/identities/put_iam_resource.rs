@@ -28,7 +28,8 @@ pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
     }
     // After a split brain, this region may be the account's home while the other side still holds one of its
     // rows.
-    if let Some(held) = held.filter(|_| state.has_level(IAM_HOME_LEVEL))
+    if let Some(held) = held
+        && state.has_level(IAM_HOME_LEVEL)
         && held.home != region.name
         && !state.has_lost_home(&held.home, held.revision)
     {
@@ -36,17 +37,16 @@ pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
         return Err(KmsError::NotHomeRegion(id, held.home.clone()));
     }
     check_resource(requested)?;
-    match requested.deleted {
-        true => check_unused(state, requested)?,
-        false => {
-            check_references(state, requested)?;
-            let is_named = held.is_some_and(|held| held.name == requested.name);
-            if !is_named {
-                check_name_is_free(state, requested)?;
-            }
-            if held.is_none() {
-                check_quota(state, requested)?;
-            }
+    if requested.deleted {
+        check_unused(state, requested)?;
+    } else {
+        check_references(state, requested)?;
+        let is_named = held.is_some_and(|held| held.name == requested.name);
+        if !is_named {
+            check_name_is_free(state, requested)?;
+        }
+        if held.is_none() {
+            check_quota(state, requested)?;
         }
     }
     let revision = read.saturating_add(1);
@@ -85,12 +85,13 @@ fn check_references(state: &State, requested: &IamResource) -> Result<(), KmsErr
     let check = |id: &IamId, kind: IamKind| {
         let row = state.iam_resource(id);
         let exists = row.is_some_and(|row| !row.deleted && row.account == requested.account);
-        match id.kind() == kind && (exists || is_built_in(state, id)) {
-            true => Ok(()),
-            false => Err(KmsError::NotFound(format!(
+        if id.kind() == kind && (exists || is_built_in(state, id)) {
+            Ok(())
+        } else {
+            Err(KmsError::NotFound(format!(
                 "The {} with id {id} cannot be found.",
                 kind.as_str()
-            ))),
+            )))
         }
     };
     let policies = requested.attached_policies.iter().chain(&requested.boundary);
@@ -101,12 +102,13 @@ fn check_references(state: &State, requested: &IamResource) -> Result<(), KmsErr
 }
 
 fn check_name_is_free(state: &State, requested: &IamResource) -> Result<(), KmsError> {
-    let (kind, name) = (requested.kind(), &requested.name);
+    let kind = requested.kind();
+    let name = &requested.name;
     let mut alike = state.iam_named_alike(requested.account, kind, name);
-    match alike.any(|row| row.id != requested.id) {
-        true => Err(name_taken(kind, name)),
-        false => Ok(()),
+    if alike.any(|row| row.id != requested.id) {
+        return Err(name_taken(kind, name));
     }
+    Ok(())
 }
 
 fn check_quota(state: &State, requested: &IamResource) -> Result<(), KmsError> {

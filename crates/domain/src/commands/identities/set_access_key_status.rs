@@ -13,9 +13,10 @@ pub(crate) fn handle(state: &State, command: &SetAccessKeyStatus) -> Outcome {
     if held.status == AccessKeyStatus::Deleted {
         return Err(KmsError::IdentityNotFound(IdentityId::AccessKey(command.id)));
     }
-    let status = match command.enabled {
-        true => AccessKeyStatus::Active,
-        false => AccessKeyStatus::Inactive,
+    let status = if command.enabled {
+        AccessKeyStatus::Active
+    } else {
+        AccessKeyStatus::Inactive
     };
     let mut changes = Changes::none();
     if held.status != status {

@@ -13,9 +13,10 @@ pub(crate) fn handle(state: &State, command: &SetAccountStatus) -> Outcome {
     if held.status == AccountStatus::Deleted {
         return Err(KmsError::IdentityNotFound(IdentityId::Account(command.id)));
     }
-    let status = match command.enabled {
-        true => AccountStatus::Active,
-        false => AccountStatus::Disabled,
+    let status = if command.enabled {
+        AccountStatus::Active
+    } else {
+        AccountStatus::Disabled
     };
     let mut changes = Changes::none();
     if held.status != status {

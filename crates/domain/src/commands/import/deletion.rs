@@ -23,7 +23,8 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
     };
     let mut key = key.as_ref().clone();
     let drops_row = may_change_shared_state(state, &key);
-    let (mut changed, mut shared) = (false, false);
+    let mut changed = false;
+    let mut shared = false;
     for id in ids {
         let Some(material) = material_after(state, changes, name, id).filter(|m| m.imported.is_some()) else {
             continue;
@@ -37,7 +38,7 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
             remove_bytes(changes, &material);
             // Only a key with an import status tracks absent materials, even if a damaged row claims to be
             // imported.
-            if let Some(import) = key.import.as_mut().filter(|_| !is_pending) {
+            if !is_pending && let Some(import) = &mut key.import {
                 import.absent.insert(*id);
             }
             changed = true;

@@ -20,7 +20,8 @@ use std::sync::Arc;
 /// material. A token is valid for one import, and a retry of that request gets the same reply.
 pub(crate) fn handle(state: &State, command: &ImportKeyMaterial) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::ImportKeyMaterial)?;
-    let (key, arn) = (usable.key(), usable.arn());
+    let key = usable.key();
+    let arn = usable.arn();
     let parameters = valid_parameters(state, command)?;
     if let Some(used) = &parameters.used {
         return handle_retry(state, used, command);

@@ -70,7 +70,8 @@ pub(super) fn cancel(row: &mut KeyHierarchy, new_key: &RootId) -> Result<(), Kms
 }
 
 pub(super) fn report(row: &mut KeyHierarchy, command: &ReportRootKey) -> Result<(), KmsError> {
-    let (rotation, report) = (rotation_to(row, &command.new_key)?, &command.report);
+    let rotation = rotation_to(row, &command.new_key)?;
+    let report = &command.report;
     if rotation.committed != command.committed {
         return Err(KmsError::StaleGuard);
     }
@@ -96,9 +97,13 @@ pub(super) fn commit(
     let rotation = rotation_to(row, &command.new_key)?;
     let is_ready =
         !rotation.committed && rotation.unconfirmed_seals.is_empty() && all_done(rotation, &command.members);
-    let (wrapping_keys, hpke_keys) = (&command.wrapping_keys, &command.hpke_keys);
-    let covers_state = (wrapping_keys.iter().map(|key| &key.id)).eq(state.wrapping_keys.keys())
-        && (hpke_keys.iter().map(|key| &key.id)).eq(state.hpke_keys.keys());
+    let wrapping_keys = &command.wrapping_keys;
+    let hpke_keys = &command.hpke_keys;
+    let covers_state = wrapping_keys
+        .iter()
+        .map(|key| &key.id)
+        .eq(state.wrapping_keys.keys())
+        && hpke_keys.iter().map(|key| &key.id).eq(state.hpke_keys.keys());
     if !is_ready || !covers_state {
         return Err(KmsError::StaleGuard);
     }
@@ -137,9 +142,10 @@ pub(super) fn complete(row: &mut KeyHierarchy, command: &CompleteRootKey) -> Res
         return Err(KmsError::StaleGuard);
     }
     if rotation.destroys
-        && let Some(destruction) = row.destruction.take()
+        && let Some(destruction) = &row.destruction
     {
         row.destroyed_before = Some(destruction.started_at);
+        row.destruction = None;
     }
     row.root_rotation = None;
     Ok(())

@@ -20,7 +20,8 @@ pub(super) fn rotate(
     command: &RotateWrappingKey,
     now: Timestamp,
 ) -> Result<(), KmsError> {
-    let (region, key) = (current_region(state)?, &command.key);
+    let region = current_region(state)?;
+    let key = &command.key;
     if Some(key.id) != region.wrapping_key.checked_add(1) || Some(key.root_key_id) != state.root_key_id() {
         return Err(KmsError::StaleGuard);
     }

@@ -51,11 +51,11 @@ fn check_shape(store: &KeyStore, command: &CreateKeyInStore) -> Result<(), KmsEr
         Some(id) => store.proxy().is_some() && (1..=XKS_KEY_ID_BYTES_MAX).contains(&id.len()),
         None => store.hsm().is_some(),
     };
-    match is_valid {
-        true => Ok(()),
-        false => Err(KmsError::Validation(format!(
+    if !is_valid {
+        return Err(KmsError::Validation(format!(
             "A key needs an XksKeyId of 1 to {XKS_KEY_ID_BYTES_MAX} characters if and only if its Origin is \
              EXTERNAL_KEY_STORE."
-        ))),
+        )));
     }
+    Ok(())
 }

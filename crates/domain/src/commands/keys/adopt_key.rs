@@ -17,9 +17,10 @@ use std::sync::Arc;
 
 /// Writes the key and its aliases together, so that no caller ever sees it with only part of its restrictions.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &AdoptKey) -> Outcome {
-    let mut changes = match command.is_replica {
-        true => complete_replica(state, command)?,
-        false => create(state, proposal, command)?,
+    let mut changes = if command.is_replica {
+        complete_replica(state, command)?
+    } else {
+        create(state, proposal, command)?
     };
     let name = command.key.name;
     if command.aliases.len() > ALIASES_PER_KEY_MAX {

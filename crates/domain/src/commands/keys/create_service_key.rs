@@ -15,7 +15,8 @@ const PERIOD_DAYS: u32 = 365;
 
 /// Creates the key and its alias. If the alias already exists, returns its key instead.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateServiceKey) -> Outcome {
-    let (account, alias) = (command.key.name.account, &command.alias);
+    let account = command.key.name.account;
+    let alias = &command.alias;
     if !alias.is_reserved() {
         let text = format!("{alias} is not a service alias: it must begin with alias/aws/");
         return Err(KmsError::InvalidAliasName(text));

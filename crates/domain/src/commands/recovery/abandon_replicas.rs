@@ -58,9 +58,9 @@ impl State {
         if is_orphan || self.region().is_none_or(|own| own.fenced) {
             return Err("this region is not the key's active primary".to_owned());
         }
-        match copy.is_some_and(|copy| copy.replicas.contains_key(region)) {
-            true => Ok(()),
-            false => Err(format!("{region} has no replica of the key")),
+        if !copy.is_some_and(|copy| copy.replicas.contains_key(region)) {
+            return Err(format!("{region} has no replica of the key"));
         }
+        Ok(())
     }
 }

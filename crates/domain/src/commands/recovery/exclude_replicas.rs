@@ -42,12 +42,9 @@ impl State {
     /// # Errors
     /// The reason why it may not, as a message for the operator.
     pub fn check_exclusion(&self, key: &Key, region: &RegionName) -> Result<(), String> {
-        let copy = key
-            .multi_region
-            .as_deref()
-            .filter(|copy| copy.role == Role::Primary);
-        let Some(copy) = copy.filter(|_| self.is_active_primary(key)) else {
-            return Err("this region is not the key's active primary".to_owned());
+        let copy = match key.multi_region.as_deref() {
+            Some(copy) if copy.role == Role::Primary && self.is_active_primary(key) => copy,
+            _ => return Err("this region is not the key's active primary".to_owned()),
         };
         match copy.replicas.get(region) {
             None => return Err(format!("{region} has no replica of the key")),
@@ -74,9 +71,10 @@ impl State {
 /// The number of other regions that must hold the current material. It is at least one, and high enough that
 /// a copy survives any failover that a majority can decide.
 fn copies_needed(state: &State) -> usize {
-    match state.is_council_member() {
-        true => state.council().len().div_ceil(2).saturating_sub(1).max(1),
-        false => 1,
+    if state.is_council_member() {
+        state.council().len().div_ceil(2).saturating_sub(1).max(1)
+    } else {
+        1
     }
 }
 

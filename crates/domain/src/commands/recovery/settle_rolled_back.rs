@@ -54,9 +54,10 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
     if !remaining.is_empty() {
         changes.put(Row::Aside(Arc::new(remaining)));
     }
-    let reply = match key == **held {
-        true => Reply::Done,
-        false => shared_change(state, &mut changes, key),
+    let reply = if key == **held {
+        Reply::Done
+    } else {
+        shared_change(state, &mut changes, key)
     };
     Ok((reply, changes))
 }

@@ -19,10 +19,14 @@ pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
             "at most {KEYS_PER_SETTLEMENT_MAX} identities can fail over in one command"
         )));
     }
-    let (mut changes, mut users) = (Changes::none(), LegacyUsers::new(state, &region.name));
+    let mut changes = Changes::none();
+    let mut users = LegacyUsers::new(state, &region.name);
     let may_decide = !region.fenced || state.has_reformed_council();
     let is_current = command.resolution == state.generation() && may_decide;
-    for id in command.identities.iter().filter(|_| is_current) {
+    if !is_current {
+        return Ok((Reply::Done, changes));
+    }
+    for id in &command.identities {
         if !state
             .home_row(*id)
             .is_some_and(|row| state.needs_takeover_revision(row))
@@ -33,9 +37,12 @@ pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
             IdentityId::AccessKey(id) => state.access_key(id).filter(|row| lacks_user(row)),
             _ => None,
         };
-        match access_key.filter(|_| state.has_level(IAM_LEVEL)) {
-            Some(access_key) => users.give_to(&mut changes, access_key),
-            None => take_home(state, &mut changes, *id),
+        if let Some(access_key) = access_key
+            && state.has_level(IAM_LEVEL)
+        {
+            users.give_to(&mut changes, access_key);
+        } else {
+            take_home(state, &mut changes, *id);
         }
     }
     Ok((Reply::Done, changes))

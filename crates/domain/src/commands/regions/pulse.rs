@@ -114,12 +114,17 @@ fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp)
     if let Some(mut tombstone) = tombstone(state, key, log_time) {
         // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
         // this region is later restored from a backup.
-        if let Some(copy) = key.multi_region.as_deref().filter(|_| key.owner().is_some()) {
+        if key.owner().is_some()
+            && let Some(copy) = key.multi_region.as_deref()
+        {
             // The partners of a protected key keep their copies until this notice arrives.
-            let partners = copy.record_recipients().filter(|_| state.has_role(key));
-            tombstone.abandoned = partners
-                .map(|region| (region.clone(), Incarnation::ALL))
-                .collect();
+            tombstone.abandoned = if state.has_role(key) {
+                copy.record_recipients()
+                    .map(|region| (region.clone(), Incarnation::ALL))
+                    .collect()
+            } else {
+                BTreeMap::new()
+            };
         } else if state.has_role(key) && state.has_level(DELETION_NOTICES_LEVEL) {
             let others = state.sites().filter(|peer| state.is_member(&peer.name));
             for peer in others {
@@ -158,9 +163,10 @@ fn tombstone(state: &State, key: &Key, log_time: Timestamp) -> Option<Tombstone>
         stamp: multi_region.stamp(),
         report_to,
         deleted_at: log_time,
-        proofs: match multi_region.abandoned.is_empty() && !may_relay {
-            true => Vec::new(),
-            false => multi_region.proofs.clone(),
+        proofs: if multi_region.abandoned.is_empty() && !may_relay {
+            Vec::new()
+        } else {
+            multi_region.proofs.clone()
         },
         abandoned: match multi_region.role {
             Role::Primary => multi_region.abandoned.clone(),

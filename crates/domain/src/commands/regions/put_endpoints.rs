@@ -11,12 +11,11 @@ use std::sync::Arc;
 /// nothing. A fenced region does so too, because it must reach its peers to catch up.
 pub(crate) fn handle(state: &State, list: &PublishedEndpoints) -> Outcome {
     let own = current_region(state)?;
-    let expected = match list.region == own.name {
-        true => Some(own.incarnation),
-        false => {
-            let peer = state.peer(&list.region).filter(|peer| !peer.pinned_only);
-            peer.map(|peer| peer.incarnation)
-        }
+    let expected = if list.region == own.name {
+        Some(own.incarnation)
+    } else {
+        let peer = state.peer(&list.region).filter(|peer| !peer.pinned_only);
+        peer.map(|peer| peer.incarnation)
     };
     if expected != Some(list.incarnation) {
         return Err(KmsError::Validation(format!(

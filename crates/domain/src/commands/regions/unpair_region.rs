@@ -21,8 +21,10 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
         )));
     }
     // A lost region cannot acknowledge a deletion, so do not wait for it.
-    let mut unacknowledged = state.unreported_tombstones().filter(|_| !state.is_lost(peer));
-    if let Some(tombstone) = unacknowledged.find(|t| t.report_to.as_ref() == Some(peer)) {
+    let mut unacknowledged = state.unreported_tombstones();
+    if !state.is_lost(peer)
+        && let Some(tombstone) = unacknowledged.find(|t| t.report_to.as_ref() == Some(peer))
+    {
         return Err(KmsError::Validation(format!(
             "cannot unpair {peer}: it has not yet acknowledged the deletion of this region's replica of key {}",
             tombstone.key.key_id

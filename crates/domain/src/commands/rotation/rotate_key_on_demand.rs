@@ -14,7 +14,8 @@ use crate::{KmsError, Operation, Proposal, State, UsableKey};
 /// Starts a rotation now. The date of the next automatic rotation is unchanged.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &RotateKey) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::RotateKeyOnDemand)?;
-    let (key, arn) = (usable.key(), usable.arn());
+    let key = usable.key();
+    let arn = usable.arn();
     check_active_primary(state, key, arn)?;
     check_not_imported(key)?;
     if key.rotation.pending.is_some() {

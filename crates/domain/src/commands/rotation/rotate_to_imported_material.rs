@@ -17,7 +17,8 @@ use std::sync::Arc;
 /// material cannot be replicated to them or from them later.
 pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::RotateKeyOnDemand)?;
-    let (held, arn) = (usable.key(), usable.arn());
+    let held = usable.key();
+    let arn = usable.arn();
     check_active_primary(state, held, arn)?;
     if held.origin != KeyOrigin::External {
         return Err(KmsError::Internal(
