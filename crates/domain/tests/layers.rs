@@ -161,12 +161,13 @@ fn sources(directory: &Path) -> Vec<Source> {
         if module.ends_with("tests") || module == Path::new("lib") {
             continue;
         }
-        match path.is_dir() {
-            true => found.extend(sources(&path)),
-            false => found.push(Source {
+        if path.is_dir() {
+            found.extend(sources(&path));
+        } else {
+            found.push(Source {
                 module: module.to_str().unwrap().to_owned(),
                 code: read_code(&path),
-            }),
+            });
         }
     }
     found

@@ -86,9 +86,10 @@ fn rotations() -> impl Strategy<Value = Command> {
             let mut material = material(number);
             material.wrapped.wrapping_key += u64::from(wrong);
             let rotate = RotateKey { key, material };
-            match demand {
-                true => Command::RotateKeyOnDemand(rotate),
-                false => Command::RotateKeyAutomatically(rotate),
+            if demand {
+                Command::RotateKeyOnDemand(rotate)
+            } else {
+                Command::RotateKeyAutomatically(rotate)
             }
         },
     )

@@ -106,9 +106,10 @@ fn check_hash(node: &HashedState, entry: &Entry) -> Result<(), String> {
 /// Compares a reply without its reason, and an error by its kind, so that messages can be reworded. Text that
 /// enters the state is covered by the hash.
 fn check_result(result: &Result<Reply, KmsError>, entry: &Entry) -> Result<(), String> {
-    let recorded = match entry.is_error {
-        true => decode_error(&entry.result).map(Err),
-        false => decode_reply(&entry.result).map(Ok),
+    let recorded = if entry.is_error {
+        decode_error(&entry.result).map(Err)
+    } else {
+        decode_reply(&entry.result).map(Ok)
     };
     let recorded = recorded.map_err(|error| format!("cannot decode the recorded result: {error}"))?;
     let is_same = match (result, &recorded) {
@@ -116,10 +117,10 @@ fn check_result(result: &Result<Reply, KmsError>, entry: &Entry) -> Result<(), S
         (Err(error), Err(recorded)) => discriminant(error) == discriminant(recorded),
         _ => false,
     };
-    match is_same {
-        true => Ok(()),
-        false => Err(format!("the recorded result is {recorded:?}")),
+    if !is_same {
+        return Err(format!("the recorded result is {recorded:?}"));
     }
+    Ok(())
 }
 
 fn without_reason(reply: &Reply) -> Reply {

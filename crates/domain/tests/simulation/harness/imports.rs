@@ -30,9 +30,10 @@ impl World {
             .materials_of(key.name, 0)
             .cloned()
             .collect();
-        let expires = match self.prng.chance(20) {
-            true => Some(self.regions[here].state.log_time().plus_ms(3 * DAY_MS)),
-            false => None,
+        let expires = if self.prng.chance(20) {
+            Some(self.regions[here].state.log_time().plus_ms(3 * DAY_MS))
+        } else {
+            None
         };
         // A key is seldom ready to rotate for long, so favour the rotation.
         let could_rotate = rows.iter().any(|row| could_rotate(key, row));

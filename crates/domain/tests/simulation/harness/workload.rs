@@ -29,9 +29,10 @@ impl World {
         }
         let keys: Vec<Arc<Key>> = self.regions[here].state.keys().cloned().collect();
         if self.prng.chance(6) && keys.len() < keys_max {
-            let command = match self.prng.chance(30) {
-                true => self.create_imported_key(here),
-                false => self.create_key(here),
+            let command = if self.prng.chance(30) {
+                self.create_imported_key(here)
+            } else {
+                self.create_key(here)
             };
             self.decide(here, None, command);
             return;
