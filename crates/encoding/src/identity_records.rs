@@ -195,8 +195,9 @@ impl Wire for IdentityReceipt {
             || message.outcome.is_some()
             || message.complete
             || !message.materials_held.is_empty();
-        let Some(identity) = message.identity.filter(|_| !has_key_fields) else {
-            return Err(DecodeError::Missing("identity of a receipt"));
+        let identity = match message.identity {
+            Some(identity) if !has_key_fields => identity,
+            _ => return Err(DecodeError::Missing("identity of a receipt")),
         };
         Ok(Self {
             from: Field::from_field(message.from, "region")?,

@@ -84,7 +84,9 @@ type GuardedIdentities = (
 /// Decodes a guard's identities. To keep the encoding canonical, they must be in this order: access keys,
 /// accounts, IAM resources.
 fn guarded_identities(messages: Vec<pb::guard::GuardedIdentity>) -> Result<GuardedIdentities, DecodeError> {
-    let (mut access_keys, mut accounts, mut iam) = (Vec::new(), Vec::new(), Vec::new());
+    let mut access_keys = Vec::new();
+    let mut accounts = Vec::new();
+    let mut iam = Vec::new();
     for guarded in messages {
         match Field::from_field(guarded.id, "guarded identity")? {
             IdentityId::AccessKey(_) if !accounts.is_empty() || !iam.is_empty() => {

@@ -141,9 +141,12 @@ impl Motion {
     pub fn electors<'a>(&'a self, before: &'a [CouncilMember]) -> impl Iterator<Item = &'a CouncilMember> {
         let survives =
             |member: &CouncilMember| !self.lost.contains(&member.region) && self.members.contains(member);
-        let counts = move |member: &&CouncilMember| match self.reforms_council() {
-            true => self.founders.contains(&member.region),
-            false => !self.is_break_glass() || survives(member),
+        let counts = move |member: &&CouncilMember| {
+            if self.reforms_council() {
+                self.founders.contains(&member.region)
+            } else {
+                !self.is_break_glass() || survives(member)
+            }
         };
         self.electorate(before).iter().filter(counts)
     }
@@ -196,9 +199,10 @@ impl Motion {
     /// The membership among which votes are counted. This is `before`, except that a new or re-formed council
     /// uses the proposed members.
     pub fn electorate<'a>(&'a self, before: &'a [CouncilMember]) -> &'a [CouncilMember] {
-        match before.is_empty() || self.reforms_council() {
-            true => &self.members,
-            false => before,
+        if before.is_empty() || self.reforms_council() {
+            &self.members
+        } else {
+            before
         }
     }
 }

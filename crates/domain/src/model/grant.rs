@@ -89,9 +89,10 @@ impl GrantConstraint {
     /// satisfies `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         let has_all = other.is_contained_in(|| self.pairs());
-        match other.is_subset {
-            true => has_all,
-            false => !self.is_subset && has_all && self.context.len() == other.context.len(),
+        if other.is_subset {
+            has_all
+        } else {
+            !self.is_subset && has_all && self.context.len() == other.context.len()
         }
     }
 }

@@ -152,13 +152,15 @@ impl IamResource {
 
     /// The resource's ARN.
     pub fn arn(&self) -> String {
-        let (account, kind) = (self.account, self.kind().as_str());
+        let account = self.account;
+        let kind = self.kind().as_str();
         format!("arn:aws:iam::{account}:{kind}{}{}", self.path, self.name)
     }
 
     /// The ARN of a role's session with this name.
     pub fn session_arn(&self, name: &str) -> String {
-        let (account, role) = (self.account.as_str(), self.name.as_str());
+        let account = self.account.as_str();
+        let role = self.name.as_str();
         SessionArn { account, role, name }.to_string()
     }
 
@@ -172,7 +174,8 @@ impl IamResource {
     /// the rest.
     #[must_use]
     pub fn ended(&self) -> Self {
-        let (name, home) = (&self.name, self.home.clone());
+        let name = &self.name;
+        let home = self.home.clone();
         Self {
             path: self.path.clone(),
             revision: self.revision,

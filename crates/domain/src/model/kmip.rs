@@ -172,9 +172,14 @@ impl KmipObject {
 
     /// The object's identifier and then its names. Destroy frees the names, but not the identifier.
     pub fn labels(&self) -> impl Iterator<Item = KmipLabel> {
-        let names = self
-            .names()
-            .filter(|_| !self.is_destroyed())
+        let names = if self.is_destroyed() {
+            None
+        } else {
+            Some(self.names())
+        };
+        let names = names
+            .into_iter()
+            .flatten()
             .map(|name| KmipLabel::Name(name.to_owned()));
         self.identifier
             .clone()

@@ -19,9 +19,10 @@ impl State {
 
     /// The number of materials that wait for the backup store.
     pub fn waiting_material_count(&self) -> usize {
-        match self.is_backup_required() {
-            true => self.waiting_materials.len(),
-            false => 0,
+        if self.is_backup_required() {
+            self.waiting_materials.len()
+        } else {
+            0
         }
     }
 

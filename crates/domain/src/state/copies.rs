@@ -25,8 +25,10 @@ impl State {
     /// The newest epoch of this copy that other regions can recognize. If its takeover was revoked, this is
     /// the epoch before the takeover.
     pub(crate) fn last_valid_epoch<'a>(&self, copy: &'a MultiRegion) -> &'a Epoch {
-        let before = copy.takeovers.last().filter(|_| self.has_revoked_takeover(copy));
-        before.map_or(&copy.epoch, |takeover| &takeover.stamp.epoch)
+        match copy.takeovers.last() {
+            Some(takeover) if self.has_revoked_takeover(copy) => &takeover.stamp.epoch,
+            _ => &copy.epoch,
+        }
     }
 
     /// The incarnation for which `peer` has yet to acknowledge a notice from this region: that its replica of
@@ -70,9 +72,10 @@ pub(crate) fn last_holders(copy: &MultiRegion) -> impl Iterator<Item = &RegionNa
 pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordStamp) -> bool {
     // A handover before the loss may have moved the role to the restored copy, in a later epoch.
     let is_before_loss = |known: &RecordStamp| {
-        let loss = state
-            .ended_by(&known.epoch)
-            .filter(|_| state.has_level(DELETION_NOTICES_LEVEL));
+        if !state.has_level(DELETION_NOTICES_LEVEL) {
+            return false;
+        }
+        let loss = state.ended_by(&known.epoch);
         loss.is_some_and(|loss| held.epoch.generation() < loss) && state.ended_by(&held.epoch).is_some()
     };
     let is_before =

@@ -94,7 +94,8 @@ impl GrantSummary {
 
 impl GrantIndex {
     pub(crate) fn insert(&mut self, grant: &Grant) {
-        let (grantees, summary) = (self.0.entry(grant.key).or_default(), GrantSummary::of(grant));
+        let grantees = self.0.entry(grant.key).or_default();
+        let summary = GrantSummary::of(grant);
         let summaries = grantees.entry(grant.grantee.key().to_owned()).or_default();
         summaries.insert((summary.sum(), grant.id), summary);
     }

@@ -78,12 +78,11 @@ impl State {
         let Some(own) = self.region().map(|region| &region.name) else {
             return false;
         };
-        match self.has_lost_home(row.home(), row.revision()) {
-            true => self.successor_of(row) == Some(own),
-            false => {
-                let is_older = row.home() == own && row.revision() < first_counter(self.generation());
-                is_older && (self.is_break_glass() || self.may_be_duplicate_user(row))
-            }
+        if self.has_lost_home(row.home(), row.revision()) {
+            self.successor_of(row) == Some(own)
+        } else {
+            let is_older = row.home() == own && row.revision() < first_counter(self.generation());
+            is_older && (self.is_break_glass() || self.may_be_duplicate_user(row))
         }
     }
 
@@ -94,9 +93,11 @@ impl State {
         let IdentityId::IamResource(user) = row.id() else {
             return false;
         };
+        if !self.has_level(USER_FAILOVER_LEVEL) {
+            return false;
+        }
         let generation = |revision: u64| revision / first_counter(1);
-        let key = user.access_key().filter(|_| self.has_level(USER_FAILOVER_LEVEL));
-        let key = key.and_then(|id| self.access_key(&id));
+        let key = user.access_key().and_then(|id| self.access_key(&id));
         key.is_some_and(|key| {
             key.home == *row.home() && generation(key.revision) > generation(row.revision())
         })

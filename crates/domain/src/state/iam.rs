@@ -35,7 +35,9 @@ impl State {
     /// The users whose ids could derive from an access key, with that key's id. This includes deleted users, and
     /// reads every IAM resource.
     pub(crate) fn generated_users(&self) -> impl Iterator<Item = (&Arc<IamResource>, AccessKeyId)> {
-        (self.iam_resources.values()).filter_map(|user| Some((user, user.id.access_key()?)))
+        self.iam_resources
+            .values()
+            .filter_map(|user| Some((user, user.id.access_key()?)))
     }
 
     /// The number of IAM resources, including deleted ones.
@@ -101,7 +103,9 @@ impl State {
         after: Option<IamId>,
     ) -> impl Iterator<Item = &Arc<IamResource>> {
         let start = Excluded((id, account, after.unwrap_or(FIRST)));
-        (self.derived.iam_references.range((start, Unbounded)))
+        self.derived
+            .iam_references
+            .range((start, Unbounded))
             .take_while(move |(named, owner, _)| (*named, *owner) == (id, account))
             .filter_map(|(.., by)| self.iam_resources.get(by))
     }
@@ -112,12 +116,11 @@ impl State {
         group: IamId,
         first_name: &str,
     ) -> impl Iterator<Item = &'s Arc<IamResource>> + use<'s> {
-        (self
-            .derived
+        self.derived
             .group_members
-            .range((group, first_name.to_owned(), FIRST)..))
-        .take_while(move |(of, ..)| *of == group)
-        .filter_map(|(.., user)| self.iam_resources.get(user))
+            .range((group, first_name.to_owned(), FIRST)..)
+            .take_while(move |(of, ..)| *of == group)
+            .filter_map(|(.., user)| self.iam_resources.get(user))
     }
 
     /// A user's access keys, excluding deleted ones.
@@ -183,7 +186,8 @@ impl State {
     /// Those of [`State::grants_on`] that follow `after`.
     pub fn grants_after(&self, key: KeyName, after: Option<GrantId>) -> impl Iterator<Item = &Arc<Grant>> {
         let start = after.map_or(Included((key, GrantId([0; 32]))), |id| Excluded((key, id)));
-        (self.grants.range((start, Unbounded)))
+        self.grants
+            .range((start, Unbounded))
             .map_while(move |((on, _), grant)| (*on == key).then_some(grant))
     }
 

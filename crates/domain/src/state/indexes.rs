@@ -338,7 +338,9 @@ fn iam_name(row: &IamResource) -> (AccountId, IamKind, String, IamId) {
 }
 
 fn memberships(row: &IamResource) -> impl Iterator<Item = (IamId, String, IamId)> {
-    (row.groups.iter()).map(|group| (*group, row.name.to_ascii_lowercase(), row.id))
+    row.groups
+        .iter()
+        .map(|group| (*group, row.name.to_ascii_lowercase(), row.id))
 }
 
 /// Decrements a count and removes it at zero, so that equal rows always produce equal indexes.
@@ -363,9 +365,13 @@ fn starts_at_next_pulse(key: &Key) -> bool {
 
 /// The expiry deadline of imported material, if it has one and its bytes are in this region.
 fn expiry_of(row: &Material) -> Option<(Timestamp, Deadline)> {
-    let imported = row.imported.as_ref().filter(|_| row.wrapped.is_some())?;
-    let what = Deadline::MaterialExpiry(row.key, row.material_id);
-    imported.expires.map(|at| (at, what))
+    if row.wrapped.is_some()
+        && let Some(imported) = &row.imported
+        && let Some(at) = imported.expires
+    {
+        return Some((at, Deadline::MaterialExpiry(row.key, row.material_id)));
+    }
+    None
 }
 
 fn token_expiry_of(row: &ImportParameters) -> (Timestamp, Deadline) {

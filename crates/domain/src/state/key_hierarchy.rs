@@ -71,10 +71,9 @@ pub fn hierarchy_events(changes: &[RowChange]) -> Vec<HierarchyEvent> {
             (Some(Row::WrappingKey(row)), None) => events.push(HierarchyEvent::WrappingKeyRetired(row.id)),
             (Some(Row::KeyHierarchy(before)), Some(Row::KeyHierarchy(after))) => {
                 events.extend(root_key_event(before, after));
-                let destroyed = after.destroyed_before;
-                let destroyed =
-                    destroyed.filter(|_| before.destruction.is_some() && after.destruction.is_none());
-                events.extend(destroyed.map(HierarchyEvent::MaterialDestroyed));
+                if before.destruction.is_some() && after.destruction.is_none() {
+                    events.extend(after.destroyed_before.map(HierarchyEvent::MaterialDestroyed));
+                }
             }
             _ => {}
         }

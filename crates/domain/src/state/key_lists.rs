@@ -93,7 +93,8 @@ impl KeyLists {
     }
 
     fn groups_of(&self, account: AccountId) -> impl Iterator<Item = (&Group, &OrdSet<KeyId>)> {
-        (self.groups.range((account, Group::SingleRegion)..))
+        self.groups
+            .range((account, Group::SingleRegion)..)
             .map_while(move |((owner, group), ids)| (*owner == account).then_some((group, ids)))
     }
 }
@@ -158,7 +159,8 @@ impl State {
             Direction::Descending => ("~", KeyName::FIRST.key_id),
         });
         let start = Included((account, lower.into(), id, AliasName::lower_bound()));
-        (direction.walk(&self.derived.key_lists.aliases, start))
+        direction
+            .walk(&self.derived.key_lists.aliases, start)
             .take_while(move |(owner, ..)| *owner == account)
             .filter(move |&&(_, ref lower, key_id, ref alias)| {
                 after != Some((lower, key_id))
@@ -169,7 +171,8 @@ impl State {
 
     /// The ids of an account's service keys.
     pub fn service_key_ids_of(&self, account: AccountId) -> BTreeSet<KeyId> {
-        (self.aliases.range((account, AliasName::first_reserved())..))
+        self.aliases
+            .range((account, AliasName::first_reserved())..)
             .take_while(|((owner, alias), _)| *owner == account && alias.is_reserved())
             .map(|(_, row)| row.key_id)
             .collect()
@@ -204,10 +207,14 @@ impl State {
 
     /// The KMIP scopes that have objects, each with their number.
     pub fn kmip_scopes(&self) -> impl Iterator<Item = (AccountId, &KmipScope, usize)> {
-        (self.derived.key_lists.groups.iter()).filter_map(|((account, group), ids)| match group {
-            Group::Kmip(scope) => Some((*account, scope, ids.len())),
-            _ => None,
-        })
+        self.derived
+            .key_lists
+            .groups
+            .iter()
+            .filter_map(|((account, group), ids)| match group {
+                Group::Kmip(scope) => Some((*account, scope, ids.len())),
+                _ => None,
+            })
     }
 
     fn keys_in_groups<'a>(

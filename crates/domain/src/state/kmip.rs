@@ -77,10 +77,9 @@ impl KmipIndex {
     }
 
     fn holders(&self, wanted: List) -> impl Iterator<Item = KeyName> {
-        (self
-            .entries
-            .range((wanted.clone(), Timestamp(0), KeyName::FIRST)..))
-        .map_while(move |(list, _, key)| (*list == wanted).then_some(*key))
+        self.entries
+            .range((wanted.clone(), Timestamp(0), KeyName::FIRST)..)
+            .map_while(move |(list, _, key)| (*list == wanted).then_some(*key))
     }
 
     pub(crate) fn placements(&self) -> impl Iterator<Item = (&AccountScope, &Placement)> {
@@ -90,8 +89,10 @@ impl KmipIndex {
     }
 
     pub(crate) fn placements_in(&self, scope: &AccountScope) -> impl Iterator<Item = &Placement> {
-        (self.placements.range((scope.clone(), None)..))
-            .map_while(move |((listed, placement), _)| placement.as_ref().filter(|_| listed == scope))
+        self.placements
+            .range((scope.clone(), None)..)
+            .take_while(move |((listed, _), _)| listed == scope)
+            .map_while(|((_, placement), _)| placement.as_ref())
     }
 }
 
@@ -111,18 +112,27 @@ fn entries_of(key: &Key) -> Vec<Entry> {
 
 fn missing_copies_of(key: &Key) -> impl Iterator<Item = (Option<RegionName>, KeyName)> {
     let is_pending = key.kmip.as_ref().is_some_and(|copy| copy.copies_needed > 0);
-    (unrequested_regions(key).cloned().map(Some))
+    unrequested_regions(key)
+        .cloned()
+        .map(Some)
         .chain(is_pending.then_some(None))
         .map(|region| (region, key.name))
 }
 
 /// The regions that should have a copy of a primary's object, but for which none is requested.
 fn unrequested_regions(key: &Key) -> impl Iterator<Item = &RegionName> {
-    let object = (key.kmip_object()).filter(|object| !object.is_destroyed() && !key.is_replica());
-    (object.zip(key.multi_region.as_deref()).into_iter()).flat_map(|(object, copy)| {
-        (object.regions.iter())
-            .filter(|region| **region != copy.epoch.region && !copy.replicas.contains_key(region))
-    })
+    let object = key
+        .kmip_object()
+        .filter(|object| !object.is_destroyed() && !key.is_replica());
+    object
+        .zip(key.multi_region.as_deref())
+        .into_iter()
+        .flat_map(|(object, copy)| {
+            object
+                .regions
+                .iter()
+                .filter(|region| **region != copy.epoch.region && !copy.replicas.contains_key(region))
+        })
 }
 
 fn placement_of(key: &Key) -> Option<(AccountScope, Option<Placement>)> {
@@ -131,7 +141,9 @@ fn placement_of(key: &Key) -> Option<(AccountScope, Option<Placement>)> {
         .as_deref()
         .filter(|kmip| !kmip.object.is_destroyed() && !key.was_destroyed())?;
     let copy = key.multi_region.as_deref()?;
-    let replicas = (copy.replicas.iter())
+    let replicas = copy
+        .replicas
+        .iter()
         .filter(|(_, replica)| replica.acknowledged.is_some() || key.is_replica() || kmip.copies_needed > 0)
         .map(|(region, _)| region);
     let scope = AccountScope {
@@ -170,7 +182,10 @@ impl State {
         scope: &KmipScope,
         label: Option<KmipLabel>,
     ) -> impl Iterator<Item = (&'a Key, &'a KmipObject)> + use<'a> {
-        (self.derived.kmip.holders((account, scope.clone(), label))).filter_map(|key| self.kmip_object(&key))
+        self.derived
+            .kmip
+            .holders((account, scope.clone(), label))
+            .filter_map(|key| self.kmip_object(&key))
     }
 
     /// The enrolled devices that have this fingerprint, with their users.
@@ -251,7 +266,7 @@ impl State {
     /// The pairs of objects that share a unique label, older first.
     pub fn duplicate_kmip_labels(&self) -> impl Iterator<Item = [KeyName; 2]> {
         let index = &self.derived.kmip;
-        (index.duplicates.iter()).flat_map(|list| {
+        index.duplicates.iter().flat_map(|list| {
             index
                 .holders(list.clone())
                 .tuple_windows()
@@ -264,7 +279,9 @@ impl State {
         let index = &self.derived.kmip;
         let regions = self.peers().map(|peer| Some(peer.name.clone())).chain([None]);
         let incomplete = regions.flat_map(|wanted| {
-            (index.incomplete.range((wanted.clone(), KeyName::FIRST)..))
+            index
+                .incomplete
+                .range((wanted.clone(), KeyName::FIRST)..)
                 .map_while(move |(region, key)| (*region == wanted).then_some(*key))
         });
         let waiting = self.materials_covered_by(u64::MAX).map(|row| row.key);

@@ -32,7 +32,8 @@ impl AttributeIndex {
     }
 
     fn holders(&self, term: u64) -> impl Iterator<Item = &KeyName> {
-        (self.0.range((term, Timestamp(0), KeyName::FIRST)..))
+        self.0
+            .range((term, Timestamp(0), KeyName::FIRST)..)
             .map_while(move |(listed, _, name)| (*listed == term).then_some(name))
     }
 }
@@ -40,7 +41,9 @@ impl AttributeIndex {
 /// Names are left out, because they are indexed as labels.
 fn entries_of(key: &Key) -> impl Iterator<Item = (u64, Timestamp, KeyName)> {
     key.kmip_object().into_iter().flat_map(move |object| {
-        (object.attributes.iter())
+        object
+            .attributes
+            .iter()
             .filter(|held| held.object_name.is_none())
             .flat_map(|held| terms(key.name.account, &object.scope, &held.name, &held.value))
             .map(|term| (term, key.creation_date, key.name))

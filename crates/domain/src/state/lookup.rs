@@ -270,12 +270,11 @@ impl State {
     ) -> impl Iterator<Item = &Arc<AccessKey>> {
         // No access key has the first id.
         let start = Bound::Excluded((account, after.unwrap_or(AccessKeyId::FIRST)));
-        (self
-            .derived
+        self.derived
             .access_keys_by_account
-            .range((start, Bound::Unbounded)))
-        .take_while(move |(owner, _)| *owner == account)
-        .filter_map(|(_, id)| self.access_keys.get(id))
+            .range((start, Bound::Unbounded))
+            .take_while(move |(owner, _)| *owner == account)
+            .filter_map(|(_, id)| self.access_keys.get(id))
     }
 
     /// Each kind of identity, the number of its rows, and the most that the region can ever have. A deleted identity

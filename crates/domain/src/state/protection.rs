@@ -89,7 +89,9 @@ impl Class {
                 KeyOrigin::External => Gap::Imported,
                 _ => Gap::KeyStore,
             },
-            with_copy: (key.awaits_import().then_some(Gap::Imported))
+            with_copy: key
+                .awaits_import()
+                .then_some(Gap::Imported)
                 .or(key.rotation.pending.as_ref().map(|_| Gap::Rotation))
                 .or(is_unconfirmed.then_some(Gap::Unconfirmed)),
         })
@@ -190,7 +192,11 @@ impl State {
 
     /// The aliases by which a key's callers know it, in order.
     pub fn visible_aliases<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a AliasName> {
-        let link = key.link().filter(|_| self.is_partner_copy(key));
+        let link = if self.is_partner_copy(key) {
+            key.link()
+        } else {
+            None
+        };
         self.aliases_of_key(&key.name)
             .chain(link.into_iter().flat_map(|link| &link.aliases))
     }

@@ -33,12 +33,12 @@ impl State {
     /// # Errors
     /// [`KmsError::Validation`].
     pub fn check_not_witness(&self, name: &RegionName) -> Result<(), KmsError> {
-        match self.is_witness(name) {
-            true => Err(KmsError::Validation(format!(
+        if self.is_witness(name) {
+            return Err(KmsError::Validation(format!(
                 "{name} is a witness, which only votes and holds no keys or identities: use another region"
-            ))),
-            false => Ok(()),
+            )));
         }
+        Ok(())
     }
 
     /// Checks that this region may store what a command contains. The proposer calls this, to keep secrets out of the log.

@@ -50,7 +50,8 @@ impl KeyArn {
     /// because every use of a key formats its ARN.
     pub fn to_text(&self) -> String {
         let mut text = String::with_capacity(USUAL_KEY_ARN_BYTES_MAX);
-        let (region, account) = (self.region.as_str(), self.account.as_str());
+        let region = self.region.as_str();
+        let account = self.account.as_str();
         text.extend(["arn:", PARTITION, ":kms:", region, ":", account, ":key/"]);
         // Writing to a string cannot fail.
         let _ = write!(text, "{}", self.key_id);
@@ -105,7 +106,11 @@ impl FromStr for KeyReference {
                 .next()
                 .ok_or(malformed("an ARN must have six parts, separated by colons"))
         };
-        let (partition, service, region, account, resource) = (part()?, part()?, part()?, part()?, part()?);
+        let partition = part()?;
+        let service = part()?;
+        let region = part()?;
+        let account = part()?;
+        let resource = part()?;
         if partition != PARTITION || service != "kms" {
             return Err(malformed("the ARN must begin with arn:aws:kms:"));
         }

@@ -132,7 +132,8 @@ impl fmt::Display for KeyId {
             f.write_str("mrk-")?;
             return write_hex(f, &self.bytes);
         }
-        let (mut digits, mut text) = ([0; 32], [b'-'; UUID_CHARS]);
+        let mut digits = [0; 32];
+        let mut text = [b'-'; UUID_CHARS];
         base16ct::lower::encode(&self.bytes, &mut digits)?;
         for (hyphens, group) in UUID_GROUPS.into_iter().enumerate() {
             text[group.clone()].copy_from_slice(&digits[group.start - hyphens..group.end - hyphens]);

@@ -113,7 +113,9 @@ impl SharedRecord {
         if level < LINKING_LEVEL {
             self.linked = None;
         }
-        if let Some(linked) = self.linked.as_mut().filter(|_| level < SHARED_REVOCATIONS_LEVEL) {
+        if level < SHARED_REVOCATIONS_LEVEL
+            && let Some(linked) = &mut self.linked
+        {
             linked.disables.clear();
         }
         if level < ABANDONMENT_LEVEL {
