@@ -7,6 +7,7 @@ use crate::council::electors::{electors, electors_of, taken_epoch, yielded_epoch
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
+use crate::model::council::Resolution;
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
 use crate::model::recovery::FailoverProgress;
@@ -21,9 +22,9 @@ use crate::recovery::rolled_back::record_takeover;
 use crate::rules::keys::{count_authz_change, replace_key, start_waiting_period};
 use crate::state::CopyStatus;
 use crate::state::copies::current_failover;
-use crate::vocabulary::{RegionName, Timestamp};
+use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Queues an orphan's claim for every elector, and takes the primary role at once if there are none. The
@@ -205,15 +206,6 @@ fn take_primary_role(
     let Some(copy) = &mut key.multi_region else {
         return;
     };
-    let epoch = taken_epoch(resolution, taker);
-    let electors = electors_of(state, resolution, &region.name);
-    let yields = electors.filter_map(|elector| {
-        Some(HandoverProof {
-            from: yielded_epoch(resolution, elector),
-            to: epoch.clone(),
-            signature: failover.yielded_by.get(&elector.region)?.signature.clone(),
-        })
-    });
     let (incarnations, lost) = remaining_copies(state, copy, &region.name, failover);
     if !resolution.motion.founders.is_empty() {
         copy.lost_copies.extend(lost);
@@ -221,23 +213,8 @@ fn take_primary_role(
     record_takeover(state, held, copy);
     let alone = resolution.motion.is_break_glass() && state.has_level(REVOKED_TAKEOVER_LEVEL);
     copy.break_glass_digest = alone.then_some(resolution.digest);
-    copy.role = Role::Primary;
-    copy.epoch = epoch.clone();
-    copy.epoch_promised = copy.epoch_promised.max(copy.epoch.counter);
-    copy.replicas = unacknowledged_replicas(
-        incarnations
-            .iter()
-            .map(|(name, incarnation)| (name, *incarnation)),
-        &copy.excluded(),
-    );
-    copy.handover = None;
-    copy.failover = None;
-    copy.unconfirmed = false;
-    // Every elector has yielded, so no further material can arrive.
-    copy.creating = false;
-    copy.proofs.extend(yields);
-    let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
-    copy.proofs.drain(..surplus);
+    start_epoch(copy, taken_epoch(resolution, taker), &incarnations);
+    append_yield_proofs(state, resolution, &region.name, failover, copy);
     // A primary must outlive its replicas, so a running waiting period is suspended until they are deleted.
     let awaits_replicas = !incarnations.is_empty() && held.owner().is_none();
     if awaits_replicas && let Some(deletion) = &mut key.deletion {
@@ -260,4 +237,43 @@ fn take_primary_role(
     }
     complete_rotation_if_held(state, changes, &mut key, time);
     shared_change(state, changes, key);
+}
+
+/// Ends the claim, and makes `copy` the primary of `epoch` with these replicas.
+fn start_epoch(copy: &mut MultiRegion, epoch: Epoch, incarnations: &BTreeMap<RegionName, Incarnation>) {
+    copy.role = Role::Primary;
+    copy.epoch = epoch;
+    copy.epoch_promised = copy.epoch_promised.max(copy.epoch.counter);
+    copy.replicas = unacknowledged_replicas(
+        incarnations
+            .iter()
+            .map(|(name, incarnation)| (name, *incarnation)),
+        &copy.excluded(),
+    );
+    copy.handover = None;
+    copy.failover = None;
+    copy.unconfirmed = false;
+    // Every elector has yielded, so no further material can arrive.
+    copy.creating = false;
+}
+
+/// Adds the electors' signed yields as proofs of the epoch that `copy` has just started. Drops the oldest
+/// proofs if there are too many.
+fn append_yield_proofs(
+    state: &State,
+    resolution: &Resolution,
+    claimant: &RegionName,
+    failover: &FailoverProgress,
+    copy: &mut MultiRegion,
+) {
+    let yields = electors_of(state, resolution, claimant).filter_map(|elector| {
+        Some(HandoverProof {
+            from: yielded_epoch(resolution, elector),
+            to: copy.epoch.clone(),
+            signature: failover.yielded_by.get(&elector.region)?.signature.clone(),
+        })
+    });
+    copy.proofs.extend(yields);
+    let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
+    copy.proofs.drain(..surplus);
 }

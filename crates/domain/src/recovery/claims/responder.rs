@@ -140,38 +140,7 @@ fn rejoin_replica(
 ) {
     let mut key = held.clone();
     if let Some(copy) = &mut key.multi_region {
-        // Adopt the replicas that the lost primary had requested without the survivors' knowledge.
-        let epoch = &claim.stamp.epoch;
-        let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
-        let mut incarnations = BTreeMap::new();
-        if was_primary {
-            // Skip restored regions: they cannot know whether that replica was deleted since, and they send
-            // their own claims for the copies that they have.
-            for (region, incarnation) in &claim.replicas {
-                if !state.may_be_restored_since(region, epoch) {
-                    incarnations.insert(region.clone(), *incarnation);
-                }
-            }
-        }
-        incarnations.insert(from.clone(), claim.incarnation);
-        incarnations.retain(|region, _| {
-            let held = copy.replicas.get(region);
-            // A new replica was requested in the claimant's region without knowledge of the copy that is
-            // already there. If the other side of a split brain requested it, the record here has no phase
-            // that shows this.
-            let is_uncreated = |replica: &Replica| {
-                let is_creating =
-                    replica.phase == ReplicaPhase::Creating && state.has_level(ROLLED_BACK_CHANGES_LEVEL);
-                let is_contradicted = replica.incarnation != claim.incarnation
-                    && replica.acknowledged.is_none()
-                    && state.is_break_glass()
-                    && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
-                region == from && (is_creating || is_contradicted)
-            };
-            let is_new = held
-                .is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_uncreated(replica));
-            is_new && state.peer(region).is_some()
-        });
+        let incarnations = replicas_to_record(state, copy, from, claim);
         let new = incarnations
             .iter()
             .map(|(name, incarnation)| (name, *incarnation));
@@ -190,6 +159,48 @@ fn rejoin_replica(
     {
         mark_dirty(state, changes, from, held.name.into());
     }
+}
+
+/// The replicas that a returned claimant reveals to the primary `copy`. Its own copy can be one of them.
+fn replicas_to_record(
+    state: &State,
+    copy: &MultiRegion,
+    from: &RegionName,
+    claim: &Claim,
+) -> BTreeMap<RegionName, Incarnation> {
+    // Adopt the replicas that the lost primary had requested without the survivors' knowledge.
+    let epoch = &claim.stamp.epoch;
+    let was_primary = epoch.region == *from && state.ended_by(epoch).is_some();
+    let mut incarnations = BTreeMap::new();
+    if was_primary {
+        // Skip restored regions: they cannot know whether that replica was deleted since, and they send
+        // their own claims for the copies that they have.
+        for (region, incarnation) in &claim.replicas {
+            if !state.may_be_restored_since(region, epoch) {
+                incarnations.insert(region.clone(), *incarnation);
+            }
+        }
+    }
+    incarnations.insert(from.clone(), claim.incarnation);
+    incarnations.retain(|region, _| {
+        let held = copy.replicas.get(region);
+        // A new replica was requested in the claimant's region without knowledge of the copy that is
+        // already there. If the other side of a split brain requested it, the record here has no phase
+        // that shows this.
+        let is_uncreated = |replica: &Replica| {
+            let is_creating =
+                replica.phase == ReplicaPhase::Creating && state.has_level(ROLLED_BACK_CHANGES_LEVEL);
+            let is_contradicted = replica.incarnation != claim.incarnation
+                && replica.acknowledged.is_none()
+                && state.is_break_glass()
+                && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
+            region == from && (is_creating || is_contradicted)
+        };
+        let is_new =
+            held.is_none_or(|replica| replica.incarnation == Incarnation::UNKNOWN || is_uncreated(replica));
+        is_new && state.peer(region).is_some()
+    });
+    incarnations
 }
 
 /// Records a restored copy as the replica in its region, in place of a later one that was lost.
