@@ -12,7 +12,7 @@ use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::identities::home_row::{ReplicatedIdentity, change_home_row, refused, replaces};
 use crate::multi_region::outbox::mark_dirty;
 use crate::rules::validation::{check_account_name, check_user};
-use crate::vocabulary::{RegionName, Timestamp, first_counter};
+use crate::vocabulary::{AccountId, RegionName, Timestamp, first_counter};
 use crate::{Changes, State};
 
 impl State {
@@ -148,6 +148,19 @@ pub(crate) fn check_report<M>(
             region.name
         )));
     }
+    check_failed_over(state, region, record, held, lost_home)?;
+    check_reported_record(state, record, held, lost_home)
+}
+
+/// Checks that the reported identity and its account came from `lost_home`. `held` is this region's row of
+/// the identity.
+fn check_failed_over<M>(
+    state: &State,
+    region: &Region,
+    record: &IdentityRecord<M>,
+    held: Option<&dyn HasHome>,
+    lost_home: &RegionName,
+) -> Result<(), IdentityOutcome> {
     let is_lost = |row: &dyn HasHome| state.has_lost_home(row.home(), row.revision());
     // Wait until this region has taken the identity over. A version that another region inherited in an
     // earlier failover must arrive first.
@@ -166,12 +179,7 @@ pub(crate) fn check_report<M>(
     if let Some(held) = held.filter(|held| !came_from_there(*held)) {
         return Err(refused(format!("its home region is {}", held.home())));
     }
-    let account = match record {
-        IdentityRecord::Account(_) => None,
-        IdentityRecord::AccessKey(record) => Some(record.principal.account()),
-        IdentityRecord::IamResource(row) => Some(row.account),
-    };
-    let account_row = account.and_then(|account| state.home_row(IdentityId::Account(account)));
+    let account_row = owning_account(record).and_then(|account| state.home_row(IdentityId::Account(account)));
     let is_there = |row: &dyn HasHome| {
         row.home() == lost_home && (is_lost(row) || state.was_lost_at_reformation(lost_home))
     };
@@ -182,7 +190,16 @@ pub(crate) fn check_report<M>(
             account.home()
         )));
     }
-    let is_new = held.is_none();
+    Ok(())
+}
+
+/// Validates a reported record. If this region has no row of the identity, also checks that it may add one.
+fn check_reported_record<M>(
+    state: &State,
+    record: &IdentityRecord<M>,
+    held: Option<&dyn HasHome>,
+    lost_home: &RegionName,
+) -> Result<(), IdentityOutcome> {
     let checked = match record {
         IdentityRecord::Account(record) => check_account_name(&record.name),
         IdentityRecord::AccessKey(record) => check_user(&record.principal),
@@ -190,13 +207,23 @@ pub(crate) fn check_report<M>(
     };
     checked.map_err(|error| refused(error.to_string()))?;
     // The account may already have its new home.
-    let account = account.and_then(|account| state.account(account));
+    let account = owning_account(record).and_then(|account| state.account(account));
     let home = account.map_or(lost_home, |account| &account.home);
+    let is_new = held.is_none();
     match record {
         IdentityRecord::Account(record) if is_new => record.row(lost_home).check_new(state),
         IdentityRecord::AccessKey(record) if is_new => record.with_secret(None).row(home).check_new(state),
         IdentityRecord::IamResource(row) if is_new => row.at_home(home).check_new(state),
         _ => Ok(()),
+    }
+}
+
+/// The account to which an identity belongs. `None` for an account itself.
+fn owning_account<M>(record: &IdentityRecord<M>) -> Option<AccountId> {
+    match record {
+        IdentityRecord::Account(_) => None,
+        IdentityRecord::AccessKey(record) => Some(record.principal.account()),
+        IdentityRecord::IamResource(row) => Some(row.account),
     }
 }
 
