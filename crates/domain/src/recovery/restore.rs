@@ -14,7 +14,7 @@ use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::RecordId;
 use crate::model::rows::{HpkeKeyRow, Region, Row, RowKey};
 use crate::multi_region::identities::legacy_users::give_access_keys_users;
-use crate::vocabulary::{Incarnation, Timestamp};
+use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
 use std::sync::Arc;
 
@@ -42,31 +42,27 @@ impl State {
     /// The waiting periods of scheduled deletions restart. The time since the backup would otherwise end them
     /// at once, although a deletion may have been cancelled since.
     pub fn restored_as(mut self, fresh: &NewIncarnation) -> Option<Self> {
-        let region = self.region()?;
+        let region = restored_region(self.region()?, fresh);
         let name = region.name.clone();
-        let feature_level = fresh.feature_level.max(region.feature_level);
-        // A backup of a still fenced restore keeps its `as_of`: log time advances behind the fence, but the
-        // data does not.
-        let is_fenced_restore = region.fenced && region.rollback_reporters.is_empty();
-        let as_of = if is_fenced_restore {
-            region.as_of.unwrap_or(region.log_time)
-        } else {
-            region.log_time
-        };
-        let region = Region {
-            incarnation: fresh.incarnation,
-            feature_level,
-            hpke_key: fresh.hpke_key.id,
-            signing_public: fresh.signing_public,
-            signing_private_wrapped: Arc::clone(&fresh.signing_private_wrapped),
-            fenced: true,
-            rollback_reporters: Default::default(),
-            as_of: Some(as_of),
-            restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
-            covered_at: None,
-            backup_store: None,
-            ..region.as_ref().clone()
-        };
+        self.restore_rows(&name, fresh.time);
+        for row in [
+            Row::Region(Arc::new(region)),
+            Row::HpkeKey(Arc::new(fresh.hpke_key.clone())),
+        ] {
+            self.write_row(row.key(), Some(row));
+        }
+        // The backup may predate IAM users. If there are other regions, the successor region creates the
+        // users when it takes over the accounts.
+        if self.has_level(IAM_LEVEL) && self.peers().next().is_none() {
+            let mut changes = Changes::none();
+            give_access_keys_users(&self, &mut changes, &name);
+            self.write(changes.into_parts().0);
+        }
+        Some(self)
+    }
+
+    /// Removes the rows that apply only to the old incarnation of the region `own`, and adapts the others.
+    fn restore_rows(&mut self, own: &RegionName, time: Timestamp) {
         let is_claim = |record: &RecordId| match record {
             RecordId::Key(name) => {
                 let copy = self.key(name).and_then(|key| key.multi_region.as_deref());
@@ -84,33 +80,19 @@ impl State {
                 // The peers may have added exceptions to their coverage since the backup.
                 Row::KmipRegion(_) => removed.push(row.key()),
                 // The new incarnation has other members.
-                Row::Endpoints(list) if list.region == name => removed.push(row.key()),
+                Row::Endpoints(list) if list.region == *own => removed.push(row.key()),
                 // Drop the old incarnation's claims. Every copy claims again after readmission.
                 Row::Outbox(entry) if is_claim(&entry.record) => removed.push(row.key()),
-                _ => changed.extend(restored_row(&row, fresh.time).map(|row| row.key())),
+                _ => changed.extend(restored_row(&row, time).map(|row| row.key())),
             }
         }
         for key in removed {
             self.write_row(key, None);
         }
         for key in changed {
-            let row = self.row(&key).and_then(|row| restored_row(&row, fresh.time));
+            let row = self.row(&key).and_then(|row| restored_row(&row, time));
             self.write_row(key, row);
         }
-        for row in [
-            Row::Region(Arc::new(region)),
-            Row::HpkeKey(Arc::new(fresh.hpke_key.clone())),
-        ] {
-            self.write_row(row.key(), Some(row));
-        }
-        // The backup may predate IAM users. If there are other regions, the successor region creates the
-        // users when it takes over the accounts.
-        if self.has_level(IAM_LEVEL) && self.peers().next().is_none() {
-            let mut changes = Changes::none();
-            give_access_keys_users(&self, &mut changes, &name);
-            self.write(changes.into_parts().0);
-        }
-        Some(self)
     }
 
     /// Records the histories that a restore has inherited or given up.
@@ -123,6 +105,33 @@ impl State {
     /// Releases all waiting materials, for a state that was read from a backup and so proves that they are in it.
     pub fn release_waiting_materials(&mut self) {
         self.waiting_materials.clear();
+    }
+}
+
+/// The region's own row in its new incarnation.
+fn restored_region(region: &Region, fresh: &NewIncarnation) -> Region {
+    let feature_level = fresh.feature_level.max(region.feature_level);
+    // A backup of a still fenced restore keeps its `as_of`: log time advances behind the fence, but the
+    // data does not.
+    let is_fenced_restore = region.fenced && region.rollback_reporters.is_empty();
+    let as_of = if is_fenced_restore {
+        region.as_of.unwrap_or(region.log_time)
+    } else {
+        region.log_time
+    };
+    Region {
+        incarnation: fresh.incarnation,
+        feature_level,
+        hpke_key: fresh.hpke_key.id,
+        signing_public: fresh.signing_public,
+        signing_private_wrapped: Arc::clone(&fresh.signing_private_wrapped),
+        fenced: true,
+        rollback_reporters: Default::default(),
+        as_of: Some(as_of),
+        restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
+        covered_at: None,
+        backup_store: None,
+        ..region.clone()
     }
 }
 

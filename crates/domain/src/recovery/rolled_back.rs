@@ -95,35 +95,16 @@ pub(crate) fn save_rolled_back_changes(
     if !state.has_level(ROLLED_BACK_CHANGES_LEVEL) {
         return;
     }
-    let last = copy.stamp();
     let before = state
         .rolled_back_changes
         .get(&held.name)
         .map(|rolled_back| rolled_back.as_ref().clone());
     let mut rolled_back = before.unwrap_or(RolledBackChanges::none(held.name, state.log_time()));
+    let last = copy.stamp();
     let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
     if known.is_none_or(|known| known.stamp < last) {
-        let (setting, rotations) = known.map_or_else(
-            || (setting_of(record), record.on_demand_count),
-            |known| (known.rotation, known.on_demand_count),
-        );
-        let settings = Linked::of(held)
-            .filter(|own| own.protected.is_some() && !own.differences(record.linked.as_deref()).is_empty());
-        if settings.is_some() {
-            rolled_back.settings = settings;
-        }
-        let own = RotationSetting::of(held);
-        if own != setting {
-            rolled_back.rotation = Some(own);
-        }
-        let more = held.rotation.on_demand_count.saturating_sub(rotations);
-        rolled_back.on_demand_rotations = rolled_back.on_demand_rotations.saturating_add(more);
-        let named = |id: &MaterialId| record.import.as_ref().is_some_and(|i| i.materials.contains(id));
-        rolled_back.imported = held
-            .imported_pending()
-            .filter(|id| !named(id))
-            .or(rolled_back.imported);
+        add_shared_changes(&mut rolled_back, held, record, known);
     }
     if held.owner().is_none() {
         let requested = copy
@@ -137,6 +118,36 @@ pub(crate) fn save_rolled_back_changes(
     if !rolled_back.is_empty() {
         changes.put(Row::Aside(Arc::new(rolled_back)));
     }
+}
+
+/// Adds the settings, rotations and imported material that only the lost primary `held` has. `known` is what
+/// the survivors knew at the takeover, if the new primary's `record` still lists it.
+fn add_shared_changes(
+    rolled_back: &mut RolledBackChanges,
+    held: &Key,
+    record: &SharedRecord,
+    known: Option<&Takeover>,
+) {
+    let settings = Linked::of(held)
+        .filter(|own| own.protected.is_some() && !own.differences(record.linked.as_deref()).is_empty());
+    if settings.is_some() {
+        rolled_back.settings = settings;
+    }
+    let (setting, rotations) = known.map_or_else(
+        || (setting_of(record), record.on_demand_count),
+        |known| (known.rotation, known.on_demand_count),
+    );
+    let own = RotationSetting::of(held);
+    if own != setting {
+        rolled_back.rotation = Some(own);
+    }
+    let more = held.rotation.on_demand_count.saturating_sub(rotations);
+    rolled_back.on_demand_rotations = rolled_back.on_demand_rotations.saturating_add(more);
+    let named = |id: &MaterialId| record.import.as_ref().is_some_and(|i| i.materials.contains(id));
+    rolled_back.imported = held
+        .imported_pending()
+        .filter(|id| !named(id))
+        .or(rolled_back.imported);
 }
 
 const fn setting_of(record: &SharedRecord) -> RotationSetting {
