@@ -99,23 +99,8 @@ pub fn receive<R: Reseal>(
             let verified = verified_suffix(state, region, &shipment.key, proofs, reseal);
             view.proofs = verified;
             examine(state, &view)?;
-            if let Some(level) = record.kmip.as_ref().map(|object| object.feature_level())
-                && !state.has_level(level)
-            {
-                return Err(refused(format!("a KMIP object needs feature level {level} here")));
-            }
-            if (record.owner().is_some() || record.is_adopted) && !state.has_level(record.feature_level()) {
-                return Err(refused(format!(
-                    "a protected or adopted key needs feature level {} here",
-                    record.feature_level()
-                )));
-            }
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
-            if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
-                return Err(refused(format!(
-                    "creating a disabled replica needs feature level {LOST_COPIES_LEVEL} here"
-                )));
-            }
+            check_feature_level(state, record, begins_disabled)?;
             let mut record = record.clone();
             // Fields of a higher feature level must not enter this region's log.
             record.fit_level(region.feature_level);
@@ -144,6 +129,31 @@ pub fn receive<R: Reseal>(
         key: shipment.key,
         body,
     })
+}
+
+/// Refuses a record that needs a higher feature level than this region has.
+fn check_feature_level(
+    state: &State,
+    record: &SharedRecord,
+    begins_disabled: bool,
+) -> Result<(), AcceptOutcome> {
+    if let Some(level) = record.kmip.as_ref().map(|object| object.feature_level())
+        && !state.has_level(level)
+    {
+        return Err(refused(format!("a KMIP object needs feature level {level} here")));
+    }
+    if (record.owner().is_some() || record.is_adopted) && !state.has_level(record.feature_level()) {
+        return Err(refused(format!(
+            "a protected or adopted key needs feature level {} here",
+            record.feature_level()
+        )));
+    }
+    if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
+        return Err(refused(format!(
+            "creating a disabled replica needs feature level {LOST_COPIES_LEVEL} here"
+        )));
+    }
+    Ok(())
 }
 
 /// Builds the receipt for `shipment`. `state` must include the shipment's command, or be the state that

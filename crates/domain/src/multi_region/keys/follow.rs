@@ -11,7 +11,9 @@ use super::reports::report_imports;
 use super::tombstones::put_tombstone;
 use crate::feature_level::{FAILOVER_RECORDS_LEVEL, TOMBSTONE_HISTORY_LEVEL};
 use crate::model::key::{Key, Revisions, Rotation};
-use crate::model::multi_region::{AcceptOutcome, MultiRegion, Role, Tombstone};
+use crate::model::multi_region::{
+    AcceptOutcome, MultiRegion, ReplicaCreation, Role, SharedRecord, Tombstone,
+};
 use crate::model::rows::{Row, RowKey};
 use crate::recovery::entry::on_record_followed;
 use crate::rules::keys::count_authz_change;
@@ -36,7 +38,34 @@ pub(crate) fn create_replica(
         return refused(format!("key material {missing} has not arrived"));
     }
     let record = view.record;
-    let mut key = Key {
+    let mut key = new_replica(state, view, creation);
+    if let Err(error) = check_text_bytes(&key) {
+        return refused(error.to_string());
+    }
+    add_materials(state, changes, &mut key, shipped, view);
+    follow(state, changes, &mut key, view, shipped.complete);
+    if let Some(tombstone) = state.tombstone(&view.key) {
+        // A primary that ships a new incarnation already knows that the earlier one was deleted.
+        let mut tombstone = Tombstone {
+            report_to: None,
+            ..(**tombstone).clone()
+        };
+        if state.has_level(TOMBSTONE_HISTORY_LEVEL) {
+            // Only a region without a copy sends its tombstone's notices.
+            tombstone.abandoned.clear();
+        }
+        put_tombstone(state, changes, tombstone);
+    }
+    changes.put(Row::Key(Arc::new(key)));
+    AcceptOutcome::Adopted {
+        stamp: record.stamp.clone(),
+    }
+}
+
+/// Builds a replica in state Creating, which has no material and has not followed the record yet.
+fn new_replica(state: &State, view: &RecordView<'_>, creation: &ReplicaCreation) -> Key {
+    let record = view.record;
+    Key {
         name: view.key,
         spec: record.spec,
         usage: record.usage,
@@ -61,27 +90,6 @@ pub(crate) fn create_replica(
             ..MultiRegion::first(record.stamp.epoch.clone(), view.replica_incarnation)
         })),
         revisions: Revisions::default(),
-    };
-    if let Err(error) = check_text_bytes(&key) {
-        return refused(error.to_string());
-    }
-    add_materials(state, changes, &mut key, shipped, view);
-    follow(state, changes, &mut key, view, shipped.complete);
-    if let Some(tombstone) = state.tombstone(&view.key) {
-        // A primary that ships a new incarnation already knows that the earlier one was deleted.
-        let mut tombstone = Tombstone {
-            report_to: None,
-            ..(**tombstone).clone()
-        };
-        if state.has_level(TOMBSTONE_HISTORY_LEVEL) {
-            // Only a region without a copy sends its tombstone's notices.
-            tombstone.abandoned.clear();
-        }
-        put_tombstone(state, changes, tombstone);
-    }
-    changes.put(Row::Key(Arc::new(key)));
-    AcceptOutcome::Adopted {
-        stamp: record.stamp.clone(),
     }
 }
 
@@ -118,18 +126,7 @@ pub(super) fn follow(
     complete: bool,
 ) {
     let record = view.record;
-    let rotation = Rotation {
-        automatic: record.rotation_automatic,
-        period_days: record.rotation_period_days,
-        next_date: record.rotation_next_date,
-        on_demand_count: record.on_demand_count,
-        pending: record.pending.clone().map(Box::new),
-    };
-    if key.rotation != rotation || key.current_material != record.current_material {
-        key.revisions.material = key.revisions.material.saturating_add(1);
-    }
-    key.rotation = rotation;
-    key.current_material = record.current_material;
+    follow_rotation(key, record);
     if let Some(object) = &record.kmip {
         set_object(key, object);
     }
@@ -148,6 +145,32 @@ pub(super) fn follow(
         changes.remove(RowKey::Outbox(multi_region.epoch.region.clone(), key.name.into()));
     }
     multi_region.creating &= !complete;
+    follow_replication(state, multi_region, view);
+    let must_report_again = on_record_followed(state, changes, key, view);
+    if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
+        report_imports(state, changes, key);
+    }
+}
+
+/// Copies the record's rotation state and current material.
+fn follow_rotation(key: &mut Key, record: &SharedRecord) {
+    let rotation = Rotation {
+        automatic: record.rotation_automatic,
+        period_days: record.rotation_period_days,
+        next_date: record.rotation_next_date,
+        on_demand_count: record.on_demand_count,
+        pending: record.pending.clone().map(Box::new),
+    };
+    if key.rotation != rotation || key.current_material != record.current_material {
+        key.revisions.material = key.revisions.material.saturating_add(1);
+    }
+    key.rotation = rotation;
+    key.current_material = record.current_material;
+}
+
+/// Copies the record's stamp, replica set and failover history.
+fn follow_replication(state: &State, multi_region: &mut MultiRegion, view: &RecordView<'_>) {
+    let record = view.record;
     multi_region.incarnation = view.replica_incarnation;
     multi_region.epoch = record.stamp.epoch.clone();
     multi_region.shared_revision = record.stamp.shared_revision;
@@ -163,10 +186,6 @@ pub(super) fn follow(
     multi_region.abandoned.clone_from(&record.abandoned);
     if state.has_level(FAILOVER_RECORDS_LEVEL) {
         multi_region.proofs = view.proofs.to_vec();
-    }
-    let must_report_again = on_record_followed(state, changes, key, view);
-    if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
-        report_imports(state, changes, key);
     }
 }
 

@@ -83,22 +83,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         _ => Key::clone(held),
     };
     let decides = state.is_active_primary(held);
-    let mut link = before.clone();
-    link.has_disabled &= !matches!(how, Touch::Enables | Touch::Disables | Touch::SchedulesDeletion);
-    link.is_disable_pending &= !matches!(how, Touch::Enables);
-    match how {
-        _ if !link.in_force => {}
-        Touch::GainsAlias(alias) => {
-            link.aliases.insert(alias.clone());
-        }
-        Touch::LosesAlias(alias) => {
-            link.aliases.remove(alias);
-        }
-        Touch::Enables => link.enabled = true,
-        Touch::Disables => link.enabled &= !decides,
-        Touch::Settings | Touch::SchedulesDeletion => {}
-    }
-    key.set_link(Some(link));
+    key.set_link(Some(touched_link(before, how, decides)));
     let linked = Linked::of(&key);
     // The copy of a protected key cannot withdraw a pending disable.
     if linked == Linked::of(held) && (held.owner().is_none() || key.enabled == held.enabled) {
@@ -133,6 +118,26 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     Ok(())
 }
 
+/// The link after a command. `decides` means that this copy is the active primary.
+fn touched_link(before: &Link, how: Touch<'_>, decides: bool) -> Link {
+    let mut link = before.clone();
+    link.has_disabled &= !matches!(how, Touch::Enables | Touch::Disables | Touch::SchedulesDeletion);
+    link.is_disable_pending &= !matches!(how, Touch::Enables);
+    match how {
+        _ if !link.in_force => {}
+        Touch::GainsAlias(alias) => {
+            link.aliases.insert(alias.clone());
+        }
+        Touch::LosesAlias(alias) => {
+            link.aliases.remove(alias);
+        }
+        Touch::Enables => link.enabled = true,
+        Touch::Disables => link.enabled &= !decides,
+        Touch::Settings | Touch::SchedulesDeletion => {}
+    }
+    link
+}
+
 /// Applies the linked settings of the primary's record, if this copy is linked.
 pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, record: &SharedRecord) {
     if let Some(linked) = &record.linked
@@ -157,7 +162,6 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     link.is_disable_pending |= has_new_primary && linked.enabled && !link.enabled && !key.enabled;
     link.is_disable_pending &= lacks_any(state, &linked.disables, &link.disables);
     merge(state, &mut link.disables, &linked.disables);
-    let may_enable = linked.enabled && !link.is_disable_pending;
     link.enabled = linked.enabled;
     if key.enabled && !linked.enabled && key.deletion.is_none() {
         key.enabled = false;
@@ -167,23 +171,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
             material: None,
         });
     }
-    let mut following = Key {
-        enabled: key.enabled || (may_enable && link.has_disabled),
-        tags: linked.tags.clone(),
-        ..key.clone()
-    };
-    let policy = with_own_arn(state, &key.name, &linked.policy);
-    if *following.policy != *policy {
-        following.policy = policy.into();
-    }
-    following.set_link(Some(Link {
-        in_force: true,
-        aliases: linked.aliases.clone(),
-        has_disabled: link.has_disabled && !may_enable,
-        disables: link.disables.clone(),
-        owner: None,
-        ..link
-    }));
+    let following = with_linked_settings(state, key, &link, linked);
     // Settings that exceed this region's limits are not applied. Operators then see that the link is not in
     // force.
     let mut has_new_names = false;
@@ -199,6 +187,29 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     if has_new_names || *key != before {
         key.raise_authz_revision();
     }
+}
+
+/// Returns `key` as it would be with its primary's settings in force.
+fn with_linked_settings(state: &State, key: &Key, link: &Link, linked: &Linked) -> Key {
+    let may_enable = linked.enabled && !link.is_disable_pending;
+    let mut following = Key {
+        enabled: key.enabled || (may_enable && link.has_disabled),
+        tags: linked.tags.clone(),
+        ..key.clone()
+    };
+    let policy = with_own_arn(state, &key.name, &linked.policy);
+    if *following.policy != *policy {
+        following.policy = policy.into();
+    }
+    following.set_link(Some(Link {
+        in_force: true,
+        aliases: linked.aliases.clone(),
+        has_disabled: link.has_disabled && !may_enable,
+        disables: link.disables.clone(),
+        owner: None,
+        ..*link
+    }));
+    following
 }
 
 /// Replaces the key's ARNs in other regions with its ARN here. A Deny statement that names the key would
