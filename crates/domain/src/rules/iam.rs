@@ -24,6 +24,10 @@ pub(crate) fn check_resource(row: &IamResource) -> Result<(), KmsError> {
         .try_for_each(|name| check_name(IamKind::Policy, name))?;
     check_fields(row)?;
     row.provider.as_ref().map_or(Ok(()), check_provider)?;
+    check_quotas(row)
+}
+
+fn check_quotas(row: &IamResource) -> Result<(), KmsError> {
     let over = |what: &str, count: usize, max: usize| {
         if count > max {
             return Err(KmsError::LimitExceeded(format!(

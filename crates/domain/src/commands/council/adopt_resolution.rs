@@ -22,31 +22,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
             refuse("this region already has a different resolution with that number")
         };
     }
-    let newest = state.newest_resolution();
-    if resolution.number != newest.map_or(0, |newest| newest.number) + 1 {
-        return refuse("this region does not have the preceding resolution yet");
-    }
-    if resolution.motion.previous != newest.map_or([0; 32], |newest| newest.digest) {
-        return refuse("its predecessor differs from this region's latest resolution");
-    }
-    let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
-    let known = |voter: &&RegionName| {
-        let mut electorate = resolution.motion.electorate(state.council()).iter();
-        electorate.any(|member| member.region == **voter)
-    };
-    if !voters.is_sorted_by(|a, b| a < b) || !voters.iter().all(known) {
-        return refuse("its votes must come from council members, without duplicates and sorted by region");
-    }
-    if !resolution.motion.is_decided_by(state.council(), &voters) {
-        return refuse("it has too few votes");
-    }
-    let promised = state.ballot(resolution.number).map(|row| &row.promised);
-    if resolution.motion.is_break_glass() && promised.is_some_and(|promised| *promised > resolution.ballot) {
-        return refuse("this region has since promised a higher ballot");
-    }
-    if let Some(reason) = state.reason_to_reject(resolution) {
-        return refuse(&reason);
-    }
+    check_adoptable(state, resolution)?;
     let mut changes = Changes::none();
     changes.put(Row::Resolution(Arc::new(resolution.clone())));
     for number in state
@@ -74,7 +50,37 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-fn refuse(text: &str) -> Outcome {
+/// Checks that the resolution directly follows this region's newest one, and was validly decided.
+fn check_adoptable(state: &State, resolution: &Resolution) -> Result<(), KmsError> {
+    let newest = state.newest_resolution();
+    if resolution.number != newest.map_or(0, |newest| newest.number) + 1 {
+        return refuse("this region does not have the preceding resolution yet");
+    }
+    if resolution.motion.previous != newest.map_or([0; 32], |newest| newest.digest) {
+        return refuse("its predecessor differs from this region's latest resolution");
+    }
+    let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
+    let known = |voter: &&RegionName| {
+        let mut electorate = resolution.motion.electorate(state.council()).iter();
+        electorate.any(|member| member.region == **voter)
+    };
+    if !voters.is_sorted_by(|a, b| a < b) || !voters.iter().all(known) {
+        return refuse("its votes must come from council members, without duplicates and sorted by region");
+    }
+    if !resolution.motion.is_decided_by(state.council(), &voters) {
+        return refuse("it has too few votes");
+    }
+    let promised = state.ballot(resolution.number).map(|row| &row.promised);
+    if resolution.motion.is_break_glass() && promised.is_some_and(|promised| *promised > resolution.ballot) {
+        return refuse("this region has since promised a higher ballot");
+    }
+    if let Some(reason) = state.reason_to_reject(resolution) {
+        return refuse(&reason);
+    }
+    Ok(())
+}
+
+fn refuse<T>(text: &str) -> Result<T, KmsError> {
     Err(KmsError::Validation(format!(
         "cannot adopt the resolution: {text}"
     )))

@@ -25,25 +25,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
              disaster promote --lost {own} --although-it-answers --break-glass`"
         ));
     };
-    let kept = |number: u64| state.resolution(number).filter(|kept| kept.number < first.number);
-    let mut before = kept(first.number.saturating_sub(1)).map(|kept| &**kept);
-    for resolution in &command.resolutions {
-        let (number, digest) = before
-            .map(|before| (before.number, before.digest))
-            .unwrap_or_default();
-        if resolution.number != number + 1 || resolution.motion.previous != digest {
-            return refuse(format!(
-                "resolution {} does not continue the chain of resolutions",
-                resolution.number
-            ));
-        }
-        let members = before.map_or(&[][..], |before| &before.motion.members);
-        let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
-        if !resolution.motion.is_decided_by(members, &voters) {
-            return refuse(format!("resolution {} has too few votes", resolution.number));
-        }
-        before = Some(resolution);
-    }
+    check_chain(state, first, &command.resolutions)?;
     // Only a break-glass resolution moves the surviving side into a generation above every role that this
     // side may have taken.
     let declares_own_loss =
@@ -82,6 +64,31 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
+/// Checks that `resolutions`, which begin with `first`, continue those that this region keeps, and that each
+/// has enough votes.
+fn check_chain(state: &State, first: &Resolution, resolutions: &[Resolution]) -> Result<(), KmsError> {
+    let kept = |number: u64| state.resolution(number).filter(|kept| kept.number < first.number);
+    let mut before = kept(first.number.saturating_sub(1)).map(|kept| &**kept);
+    for resolution in resolutions {
+        let (number, digest) = before
+            .map(|before| (before.number, before.digest))
+            .unwrap_or_default();
+        if resolution.number != number + 1 || resolution.motion.previous != digest {
+            return refuse(format!(
+                "resolution {} does not continue the chain of resolutions",
+                resolution.number
+            ));
+        }
+        let members = before.map_or(&[][..], |before| &before.motion.members);
+        let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
+        if !resolution.motion.is_decided_by(members, &voters) {
+            return refuse(format!("resolution {} has too few votes", resolution.number));
+        }
+        before = Some(resolution);
+    }
+    Ok(())
+}
+
 /// Rebuilds the loss rows from these resolutions alone.
 fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &mut Changes) {
     let mut losses: BTreeMap<&RegionName, Vec<u64>> = BTreeMap::new();
@@ -105,6 +112,6 @@ fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &
     }
 }
 
-fn refuse(text: String) -> Outcome {
+fn refuse<T>(text: String) -> Result<T, KmsError> {
     Err(KmsError::Validation(text))
 }

@@ -14,6 +14,28 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     if state.peer(peer).is_none() {
         return Ok((Reply::Done, changes));
     }
+    check_not_needed(state, peer)?;
+    for row in state.outbox_of(peer, None) {
+        changes.remove(RowKey::Outbox(peer.clone(), row.record));
+    }
+    for copy in state.peer_aliases(peer) {
+        changes.remove(RowKey::PeerAlias(peer.clone(), copy.account, copy.alias.clone()));
+    }
+    for copy in state.peer_blocks(peer) {
+        changes.remove(RowKey::PeerBlock(peer.clone(), copy.tag));
+    }
+    if state.published_endpoints(peer).is_some() {
+        changes.remove(RowKey::Endpoints(peer.clone()));
+    }
+    if state.kmip_regions.contains_key(peer) {
+        changes.remove(RowKey::KmipRegion(peer.clone()));
+    }
+    changes.remove(RowKey::Peer(peer.clone()));
+    Ok((Reply::Done, changes))
+}
+
+/// Checks that no key, account or council membership still depends on the peer.
+fn check_not_needed(state: &State, peer: &RegionName) -> Result<(), KmsError> {
     if let Some(key) = state.keys().find(|key| has_copy_in(key, peer)) {
         return Err(KmsError::Validation(format!(
             "cannot unpair {peer}: it holds a copy of key {}",
@@ -44,23 +66,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
             "cannot unpair {peer}: it is a member of the council. Run `kmsctl council dismiss {peer}` first"
         )));
     }
-    for row in state.outbox_of(peer, None) {
-        changes.remove(RowKey::Outbox(peer.clone(), row.record));
-    }
-    for copy in state.peer_aliases(peer) {
-        changes.remove(RowKey::PeerAlias(peer.clone(), copy.account, copy.alias.clone()));
-    }
-    for copy in state.peer_blocks(peer) {
-        changes.remove(RowKey::PeerBlock(peer.clone(), copy.tag));
-    }
-    if state.published_endpoints(peer).is_some() {
-        changes.remove(RowKey::Endpoints(peer.clone()));
-    }
-    if state.kmip_regions.contains_key(peer) {
-        changes.remove(RowKey::KmipRegion(peer.clone()));
-    }
-    changes.remove(RowKey::Peer(peer.clone()));
-    Ok((Reply::Done, changes))
+    Ok(())
 }
 
 fn has_copy_in(key: &Key, peer: &RegionName) -> bool {
