@@ -10,7 +10,7 @@ use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus, IdentityId};
-use crate::model::key::{DeletionDeadline, Key, KeyName, Material};
+use crate::model::key::{Alias, DeletionDeadline, Key, KeyName, Material};
 use crate::model::policy_text::PolicyText;
 use crate::model::rows::{Answer, ImportParameters, Row};
 use crate::vocabulary::KeyStoreId;
@@ -112,28 +112,7 @@ impl Indexes {
                 .or_insert(0) += 1;
         }
         match row {
-            Row::Key(key) => {
-                *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
-                if !key.policy.is_empty() {
-                    *self.keys_per_policy.entry(key.policy.clone()).or_insert(0) += 1;
-                }
-                self.keys_by_holder.extend(holders_of(key));
-                self.keys_by_store.extend(store_entry(key));
-                self.key_lists.insert(key);
-                self.kmip.insert(key);
-                self.kmip_attributes.insert(key);
-                self.protection.insert(key);
-                self.deadlines.extend(deadlines_of(key));
-                if starts_at_next_pulse(key) {
-                    self.deletions_to_start.insert(key.name);
-                }
-                if key.multi_region.as_deref().is_some_and(|copy| copy.unconfirmed) {
-                    self.unconfirmed.insert(key.name);
-                }
-                if key.link().is_some_and(|link| link.is_disable_pending) {
-                    self.pending_disables.insert(key.name);
-                }
-            }
+            Row::Key(key) => self.add_key(key),
             Row::Material(row) => {
                 if row.sequence > 0 {
                     self.later_materials
@@ -142,31 +121,11 @@ impl Indexes {
                 self.deadlines.extend(expiry_of(row));
             }
             Row::ImportParameters(row) => drop(self.deadlines.insert(token_expiry_of(row))),
-            Row::Alias(row) => {
-                let key = crate::model::key::KeyName {
-                    account: row.account,
-                    key_id: row.key_id,
-                };
-                self.aliases_by_key
-                    .entry(key)
-                    .or_default()
-                    .insert(row.alias.clone());
-                self.key_lists.insert_alias(row);
-                *self.aliases_per_account.entry(row.account).or_insert(0) += 1;
-            }
+            Row::Alias(row) => self.add_alias(row),
             Row::Tombstone(row) if row.report_to.is_some() => {
                 self.unreported_tombstones.insert(row.key);
             }
-            Row::Answer(answer) => {
-                self.answers_by_age
-                    .insert((answer.remembered_at, answer.sequence), Arc::clone(answer));
-                self.answers_by_principal
-                    .insert((answer.principal.clone(), answer.sequence), Arc::clone(answer));
-                *self
-                    .answers_per_principal
-                    .entry(answer.principal.clone())
-                    .or_insert(0) += 1;
-            }
+            Row::Answer(answer) => self.add_answer(answer),
             Row::Account(row) if row.status != AccountStatus::Deleted => self.live_accounts += 1,
             Row::AccessKey(row) => self.add_access_key(row),
             Row::IamResource(row) => self.add_iam_resource(row),
@@ -187,28 +146,7 @@ impl Indexes {
             decrement(&mut self.secrets_per_wrapping_key, &secret.wrapping_key);
         }
         match row {
-            Row::Key(key) => {
-                decrement(&mut self.keys_per_account, &key.name.account);
-                if !key.policy.is_empty() {
-                    decrement(&mut self.keys_per_policy, &key.policy);
-                }
-                for holder in holders_of(key) {
-                    self.keys_by_holder.remove(&holder);
-                }
-                for deadline in deadlines_of(key) {
-                    self.deadlines.remove(&deadline);
-                }
-                self.deletions_to_start.remove(&key.name);
-                self.unconfirmed.remove(&key.name);
-                self.pending_disables.remove(&key.name);
-                self.key_lists.remove(key);
-                self.kmip.remove(key);
-                self.kmip_attributes.remove(key);
-                self.protection.remove(key);
-                if let Some(entry) = store_entry(key) {
-                    self.keys_by_store.remove(&entry);
-                }
-            }
+            Row::Key(key) => self.remove_key(key),
             Row::Material(row) => {
                 self.later_materials.remove(&(row.key, row.sequence));
                 if let Some(deadline) = expiry_of(row) {
@@ -216,27 +154,9 @@ impl Indexes {
                 }
             }
             Row::ImportParameters(row) => drop(self.deadlines.remove(&token_expiry_of(row))),
-            Row::Alias(row) => {
-                let key = crate::model::key::KeyName {
-                    account: row.account,
-                    key_id: row.key_id,
-                };
-                let mut names = self.aliases_by_key.remove(&key).unwrap_or_default();
-                names.remove(&row.alias);
-                if !names.is_empty() {
-                    self.aliases_by_key.insert(key, names);
-                }
-                self.key_lists.remove_alias(row);
-                decrement(&mut self.aliases_per_account, &row.account);
-            }
+            Row::Alias(row) => self.remove_alias(row),
             Row::Tombstone(row) => drop(self.unreported_tombstones.remove(&row.key)),
-            Row::Answer(answer) => {
-                self.answers_by_age
-                    .remove(&(answer.remembered_at, answer.sequence));
-                self.answers_by_principal
-                    .remove(&(answer.principal.clone(), answer.sequence));
-                decrement(&mut self.answers_per_principal, &answer.principal);
-            }
+            Row::Answer(answer) => self.remove_answer(answer),
             Row::Account(row) if row.status != AccountStatus::Deleted => {
                 self.live_accounts = self.live_accounts.saturating_sub(1);
             }
@@ -248,6 +168,98 @@ impl Indexes {
             }
             _ => {}
         }
+    }
+
+    fn add_key(&mut self, key: &Key) {
+        *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
+        if !key.policy.is_empty() {
+            *self.keys_per_policy.entry(key.policy.clone()).or_insert(0) += 1;
+        }
+        self.keys_by_holder.extend(holders_of(key));
+        self.keys_by_store.extend(store_entry(key));
+        self.key_lists.insert(key);
+        self.kmip.insert(key);
+        self.kmip_attributes.insert(key);
+        self.protection.insert(key);
+        self.deadlines.extend(deadlines_of(key));
+        if starts_at_next_pulse(key) {
+            self.deletions_to_start.insert(key.name);
+        }
+        if key.multi_region.as_deref().is_some_and(|copy| copy.unconfirmed) {
+            self.unconfirmed.insert(key.name);
+        }
+        if key.link().is_some_and(|link| link.is_disable_pending) {
+            self.pending_disables.insert(key.name);
+        }
+    }
+
+    fn remove_key(&mut self, key: &Key) {
+        decrement(&mut self.keys_per_account, &key.name.account);
+        if !key.policy.is_empty() {
+            decrement(&mut self.keys_per_policy, &key.policy);
+        }
+        for holder in holders_of(key) {
+            self.keys_by_holder.remove(&holder);
+        }
+        for deadline in deadlines_of(key) {
+            self.deadlines.remove(&deadline);
+        }
+        self.deletions_to_start.remove(&key.name);
+        self.unconfirmed.remove(&key.name);
+        self.pending_disables.remove(&key.name);
+        self.key_lists.remove(key);
+        self.kmip.remove(key);
+        self.kmip_attributes.remove(key);
+        self.protection.remove(key);
+        if let Some(entry) = store_entry(key) {
+            self.keys_by_store.remove(&entry);
+        }
+    }
+
+    fn add_alias(&mut self, row: &Alias) {
+        let key = KeyName {
+            account: row.account,
+            key_id: row.key_id,
+        };
+        self.aliases_by_key
+            .entry(key)
+            .or_default()
+            .insert(row.alias.clone());
+        self.key_lists.insert_alias(row);
+        *self.aliases_per_account.entry(row.account).or_insert(0) += 1;
+    }
+
+    fn remove_alias(&mut self, row: &Alias) {
+        let key = KeyName {
+            account: row.account,
+            key_id: row.key_id,
+        };
+        let mut names = self.aliases_by_key.remove(&key).unwrap_or_default();
+        names.remove(&row.alias);
+        if !names.is_empty() {
+            self.aliases_by_key.insert(key, names);
+        }
+        self.key_lists.remove_alias(row);
+        decrement(&mut self.aliases_per_account, &row.account);
+    }
+
+    fn add_answer(&mut self, answer: &Arc<Answer>) {
+        self.answers_by_age
+            .insert((answer.remembered_at, answer.sequence), Arc::clone(answer));
+        self.answers_by_principal
+            .insert((answer.principal.clone(), answer.sequence), Arc::clone(answer));
+        *self
+            .answers_per_principal
+            .entry(answer.principal.clone())
+            .or_insert(0) += 1;
+    }
+
+    fn remove_answer(&mut self, answer: &Answer) {
+        self.answers_by_age
+            .remove(&(answer.remembered_at, answer.sequence));
+        self.answers_by_principal
+            .remove(&(answer.principal.clone(), answer.sequence));
+        decrement(&mut self.answers_per_principal, &answer.principal);
     }
 
     fn add_access_key(&mut self, row: &AccessKey) {
