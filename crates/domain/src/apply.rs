@@ -133,6 +133,7 @@ impl State {
         if self.region().is_none() && !bootstraps {
             return Err(KmsError::Bootstrap("the region is not bootstrapped".into()));
         }
+
         let caller = proposal.principal.as_ref().zip(proposal.request.as_ref());
         if let Some((principal, request)) = caller {
             check_request(request)?;
@@ -140,9 +141,11 @@ impl State {
                 return answer.map(|reply| (reply, Changes::none()));
             }
         }
+
         if !self.guard_holds(&proposal.guard) {
             return Err(KmsError::StaleGuard);
         }
+
         let (reply, mut changes) = dispatch(self, proposal)?;
         keep_linked(self, &proposal.command, &mut changes)?;
         request_dropped_replicas(self, log_index, &mut changes);
@@ -150,6 +153,7 @@ impl State {
         release_confirmed_objects(self, &mut changes);
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
         track_waiting_materials(self, log_index, &mut changes);
+
         if let Some((principal, request)) = caller {
             self.remember(&mut changes, log_index, principal, request, &reply);
         }

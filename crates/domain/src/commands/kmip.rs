@@ -25,9 +25,11 @@ pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObj
             "a new KMIP object needs a multi-Region id, and cannot be destroyed".into(),
         ));
     }
+
     let mut object = command.object.clone();
     object.regions.insert(region.name.clone());
     check_object(state, &command.name, &object)?;
+
     let as_key = CreateKey {
         name: command.name,
         spec: KeySpec::Kmip,
@@ -40,6 +42,7 @@ pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObj
         material: Some(command.material.clone()),
     };
     let mut key = new_key(state, region, proposal, &as_key);
+
     let replicas = || object.regions.iter().filter(|name| **name != region.name);
     for target in replicas() {
         add_replica(state, &mut key, target, command.incarnation)?;
@@ -49,6 +52,7 @@ pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObj
         object,
         copies_needed,
     }));
+
     let (reply, mut changes) = insert(state, key.clone(), &as_key)?;
     shared_change(state, &mut changes, key);
     Ok((reply, changes))
@@ -96,6 +100,7 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
         changes.put(crate::Row::Key(key.into()));
         return Ok((crate::Reply::Done, changes));
     }
+
     let (mut key, mut object) = primary(state, name)?;
     if key.deletion.is_none() {
         return Err(KmsError::Validation(format!(
@@ -107,6 +112,7 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
     if !object.is_destroyed() {
         return write(state, key, &object);
     }
+
     object.state = match object.compromise_date {
         Some(_) => KmipState::Compromised,
         None => KmipState::Deactivated,
@@ -117,6 +123,7 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
         .or(Some(proposal.time));
     object.destroy_date = None;
     object.last_change_date = proposal.time;
+
     // The value matters more than a name that another object has taken since.
     object.attributes.retain(|attribute| {
         attribute.object_name.as_ref().is_none_or(|text| {
@@ -126,6 +133,7 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
                 .is_none()
         })
     });
+
     write(state, key, &object)
 }
 
@@ -137,11 +145,13 @@ pub(crate) fn request_dropped_replicas(state: &State, log_index: u64, changes: &
         .filter(|key| key.kmip.is_some() && key.deletion.is_none() && state.has_role(key))
         .map(|key| Key::clone(key))
         .collect();
+
     for mut key in primaries {
         let before = state.key(&key.name).and_then(|key| key.multi_region.as_deref());
         let Some((before, after)) = before.zip(key.multi_region.as_deref()) else {
             continue;
         };
+
         // A region that has rejected the request itself would only reject it again.
         let is_dropped = |region: &&RegionName| {
             !after.abandoned.contains_key(*region)
@@ -157,6 +167,7 @@ pub(crate) fn request_dropped_replicas(state: &State, log_index: u64, changes: &
             .filter(is_dropped)
             .cloned()
             .collect();
+
         let incarnation = incarnation_at(after, log_index);
         let mut has_requested = false;
         for region in &dropped {

@@ -54,6 +54,7 @@ pub(crate) fn reserve(state: &State, command: &ReserveKmipChange) -> Outcome {
             "{rival} is assigning the same name or identifier"
         )));
     }
+
     let mut row = row_of(state, &command.region, command.incarnation)?;
     let is_peer = state.peer(&command.region).is_some();
     row.reservations.retain(|held| {
@@ -61,6 +62,7 @@ pub(crate) fn reserve(state: &State, command: &ReserveKmipChange) -> Outcome {
             held.is_in(new.key.account, &new.scope) && held.labels.is_empty() && new.has_too_few_copies;
         !is_repeated && (is_peer || held.is_recent(new.at))
     });
+
     if row.reservations.len() >= KMIP_RESERVATIONS_MAX {
         let oldest = row
             .reservations
@@ -70,6 +72,7 @@ pub(crate) fn reserve(state: &State, command: &ReserveKmipChange) -> Outcome {
         row.reservations.remove(oldest);
     }
     row.reservations.push(new.clone());
+
     let mut changes = Changes::none();
     changes.put(Row::KmipRegion(row.into()));
     Ok((Reply::Done, changes))

@@ -37,6 +37,7 @@ pub(crate) fn protect_keys(state: &State, command: &ProtectKeys) -> Outcome {
             "at most {KEYS_PER_SETTLEMENT_MAX} keys can be protected in one command"
         )));
     }
+
     let mut changes = Changes::none();
     let keys = command.keys.iter().filter_map(|name| state.key(name));
     for held in keys.filter(|key| state.needs_protection_step(key)) {

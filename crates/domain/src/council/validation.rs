@@ -87,6 +87,7 @@ pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
 /// [`KmsError::Validation`], naming the violated rule.
 pub(crate) fn check_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     validate_motion(state, motion)?;
+
     let before = state.council();
     if before.is_empty() {
         check_first(state, motion)?;
@@ -99,6 +100,7 @@ pub(crate) fn check_motion(state: &State, motion: &Motion) -> Result<(), KmsErro
             "the proposed resolution must carry the consent of exactly the regions that it admits".into(),
         );
     }
+
     let over = motion
         .admitted(before)
         .find(|member| state.was_dismissed_while_lost(member));
@@ -107,6 +109,7 @@ pub(crate) fn check_motion(state: &State, motion: &Motion) -> Result<(), KmsErro
     {
         return refuse(dismissed_incarnation_message(&member.region));
     }
+
     let mut dismissed = before
         .iter()
         .filter(|member| motion.member(&member.region).is_none());
@@ -118,6 +121,7 @@ pub(crate) fn check_motion(state: &State, motion: &Motion) -> Result<(), KmsErro
             here.region
         ));
     }
+
     let previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
     if motion.previous != previous {
         return refuse("the proposed resolution does not follow this region's newest resolution".into());
@@ -189,9 +193,11 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
             );
         }
     }
+
     if motion.lost.is_empty() && motion.order.is_empty() {
         return Ok(());
     }
+
     // A lost member may be replaced by its own restored or re-created incarnation.
     let is_same = |(before, after): (&CouncilMember, &CouncilMember)| {
         before == after || (before.region == after.region && readmits && motion.lost.contains(&after.region))
@@ -199,6 +205,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     if motion.members.len() != before.len() || !before.iter().zip(&motion.members).all(is_same) {
         return refuse("a resolution that declares regions lost cannot also change the members".into());
     }
+
     let is_lost = |region: &RegionName| motion.lost.contains(region);
     let members = motion.members.iter().map(|member| &member.region);
     let lost_are_members = motion.lost.iter().all(|region| motion.member(region).is_some());
@@ -214,6 +221,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     if !lost_are_members || !motion.lost.is_sorted_by(|a, b| a < b) {
         return refuse("the lost regions must be members, sorted by name, without duplicates".into());
     }
+
     let mut ordered: Vec<&RegionName> = motion.order.iter().collect();
     ordered.sort();
     if !ordered.into_iter().eq(members) || !motion.order.is_sorted_by_key(is_lost) {
@@ -275,6 +283,7 @@ fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> R
     if second.is_none_or(|second| second.is_empty() || *second == motion.operator) {
         return refuse("re-forming the council needs two operators".into());
     }
+
     let names = |members: &[CouncilMember]| -> Vec<RegionName> {
         members.iter().map(|member| member.region.clone()).collect()
     };
@@ -282,6 +291,7 @@ fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> R
     if members != motion.lost || !(before.is_empty() || members == names(before)) {
         return refuse("a re-formed council must keep its members and declare all of them lost".into());
     }
+
     let renewed = motion.admitted(before).map(|member| &member.region);
     if !renewed.eq(&motion.founders) {
         return refuse("the founders must be exactly the members that were restored".into());
@@ -294,6 +304,7 @@ fn check_founding(state: &State, before: &[CouncilMember], motion: &Motion) -> R
             members.len()
         ));
     }
+
     let mut ordered = motion.order.clone();
     ordered.sort();
     let leaves_out = |region: &RegionName| motion.leaves_out(region);

@@ -170,6 +170,7 @@ impl AnyReceipt {
         else {
             return true;
         };
+
         let Some(region) = state.region() else {
             return false;
         };

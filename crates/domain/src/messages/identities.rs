@@ -36,11 +36,13 @@ pub fn ship_identity<R: Reseal>(
     let Some(row) = state.home_row(id) else {
         return Ok(None);
     };
+
     let reported = is_reported(state, region, row, &peer.name);
     let ships_own = state.region_status() != Some(RegionStatus::CatchingUp);
     let Some(reported) = reported.filter(|reported| *reported || ships_own) else {
         return Ok(None);
     };
+
     let record = match id {
         IdentityId::Account(id) => state
             .account(id)
@@ -56,6 +58,7 @@ pub fn ship_identity<R: Reseal>(
             row.map(|row| IdentityRecord::IamResource(Box::new(IamResource::clone(row))))
         }
     };
+
     Ok(record.map(|record| IdentityShipment {
         from: region.name.clone(),
         from_incarnation: region.incarnation,

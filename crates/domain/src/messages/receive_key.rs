@@ -40,6 +40,7 @@ pub fn receive<R: Reseal>(
         )));
     }
     check_addresses(state, region, shipment)?;
+
     let body = match &shipment.body {
         ShipmentBody::ReplicaGone { incarnation } => ShipmentBody::ReplicaGone {
             incarnation: *incarnation,
@@ -101,6 +102,7 @@ pub fn receive<R: Reseal>(
             examine(state, &view)?;
             let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
             check_feature_level(state, record, begins_disabled)?;
+
             let mut record = record.clone();
             // Fields of a higher feature level must not enter this region's log.
             record.fit_level(region.feature_level);
@@ -122,6 +124,7 @@ pub fn receive<R: Reseal>(
             }
         }
     };
+
     Ok(Shipment {
         from: shipment.from.clone(),
         from_incarnation: shipment.from_incarnation,
@@ -142,12 +145,14 @@ fn check_feature_level(
     {
         return Err(refused(format!("a KMIP object needs feature level {level} here")));
     }
+
     if (record.owner().is_some() || record.is_adopted) && !state.has_level(record.feature_level()) {
         return Err(refused(format!(
             "a protected or adopted key needs feature level {} here",
             record.feature_level()
         )));
     }
+
     if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
         return Err(refused(format!(
             "creating a disabled replica needs feature level {LOST_COPIES_LEVEL} here"

@@ -34,6 +34,7 @@ pub fn ship<R: Reseal>(
     if !state.may_contact_peers() {
         return Ok(None);
     }
+
     let is_catching_up = state.region_status() == Some(RegionStatus::CatchingUp);
     let owes_notice = state.pending_notice(key, &peer.name).is_some();
     let body = match state.key(key) {

@@ -45,6 +45,7 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
             .map(|material| material.material_id)
             .collect()
     };
+
     Some(ShipmentBody::Abandoned(Box::new(Abandonment {
         incarnation: *incarnation,
         stamp,
@@ -161,6 +162,7 @@ fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time
     let Some((copy, before)) = key.multi_region.as_mut().zip(before) else {
         return;
     };
+
     let others = before
         .replicas
         .iter()
@@ -168,6 +170,7 @@ fn complete_handover(changes: &mut Changes, key: &mut Key, offered: &Epoch, time
     let others = others.map(|(region, replica)| (region, replica.incarnation));
     let incarnations = others.chain([(&before.epoch.region, before.incarnation)]);
     copy.replicas = unacknowledged_replicas(incarnations, &before.excluded());
+
     copy.epoch = offered.clone();
     copy.epoch_promised = copy.epoch_promised.max(offered.counter);
     copy.proofs = before.proofs;
@@ -247,6 +250,7 @@ fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut
             // A new replica was requested in that region meanwhile. Its record is shipped next.
             is_replica = copy.replicas.contains_key(from);
         }
+
         // That region rejects records that are not newer than the notice, so a new replica needs a new
         // revision.
         if is_replica {
@@ -263,6 +267,7 @@ fn remove_notice(state: &State, name: &KeyName, from: &RegionName, changes: &mut
         }
         changes.put(Row::Tombstone(Arc::new(tombstone)));
     }
+
     if !is_replica {
         changes.remove(RowKey::Outbox(from.clone(), (*name).into()));
     }

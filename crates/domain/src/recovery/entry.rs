@@ -25,12 +25,14 @@ pub(crate) fn on_record_followed(
     if let Some(previous) = state.key(&key.name) {
         save_rolled_back_changes(state, changes, previous, view.record);
     }
+
     let Some(copy) = &mut key.multi_region else {
         return false;
     };
     copy.break_glass_digest = None;
     let is_confirmed = copy.unconfirmed && confirms(state, view);
     copy.unconfirmed &= !is_confirmed;
+
     let mut has_found_primary = false;
     if state.is_orphan(copy) {
         resend_claim(state, changes, key);
@@ -41,6 +43,7 @@ pub(crate) fn on_record_followed(
             changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
         }
     }
+
     (is_confirmed || has_found_primary) && state.has_level(FORGOTTEN_ACTIONS_LEVEL)
 }
 

@@ -140,9 +140,11 @@ fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     if !state.is_active_primary(key) {
         return false;
     }
+
     let pending = key.rotation.pending.as_ref();
     let prepared = pending.and_then(|pending| state.material(&key.name, &pending.material_id));
     let rotates = prepared.is_some_and(|material| is_held_where_needed(state, copy, material));
+
     let is_old = copy.epoch.generation() < state.generation();
     if is_old && state.is_break_glass() {
         return true;
@@ -150,6 +152,7 @@ fn is_blocked_by_loss(state: &State, key: &Key) -> bool {
     if dismissed_replica(state, copy).is_some() {
         return true;
     }
+
     let owner = key.owner().and_then(|owner| copy.replicas.get(owner));
     let is_awaited = owner.is_some_and(|replica| replica.acknowledged.is_none());
     let has_uncreated_replica = || copy.replicas.values().any(|replica| replica.creation.is_some());

@@ -102,6 +102,7 @@ impl State {
         if present.0 == incarnation {
             return None;
         }
+
         let mut resolutions = self.resolutions.values();
         resolutions
             .find(|resolution| incarnation_in(resolution).is_some_and(|other| other.0 == incarnation))?;

@@ -43,11 +43,13 @@ pub(crate) fn queue_reports_to_successor(state: &State, changes: &mut Changes, r
     let (Some(region), Some(successor)) = (state.region(), resolution.motion.order.first()) else {
         return;
     };
+
     let number = first_counter(resolution.number);
     let is_lost = |home: &RegionName, revision: u64| {
         let named = resolution.motion.lost.contains(home) && revision < number;
         named || state.has_lost_home(home, revision)
     };
+
     for row in state
         .home_rows()
         .filter(|row| is_lost(row.home(), row.revision()))
@@ -59,6 +61,7 @@ pub(crate) fn queue_reports_to_successor(state: &State, changes: &mut Changes, r
         let is_renewed =
             state.was_restored(successor) || readmits_new_incarnation(state, resolution, successor);
         let must_report = *successor != region.name && (successor != row.home() || is_renewed);
+
         for peer in state
             .peers()
             .filter(|peer| !must_report || peer.name != *successor)
@@ -135,6 +138,7 @@ pub(crate) fn check_report<M>(
             shipment.from
         )));
     }
+
     let successor = match record {
         IdentityRecord::Account(record) => state.successor_of(&record.row(lost_home)),
         IdentityRecord::AccessKey(record) => state.successor_of(&record.with_secret(None).row(lost_home)),
@@ -148,6 +152,7 @@ pub(crate) fn check_report<M>(
             region.name
         )));
     }
+
     check_failed_over(state, region, record, held, lost_home)?;
     check_reported_record(state, record, held, lost_home)
 }
@@ -170,6 +175,7 @@ fn check_failed_over<M>(
             region.name
         )));
     }
+
     // The identity must have failed over from `lost_home` to this region, possibly in an earlier failover.
     // Any other identity is changed only by its home.
     let came_from_there = |row: &dyn HasHome| {
@@ -179,6 +185,7 @@ fn check_failed_over<M>(
     if let Some(held) = held.filter(|held| !came_from_there(*held)) {
         return Err(refused(format!("its home region is {}", held.home())));
     }
+
     let account_row = owning_account(record).and_then(|account| state.home_row(IdentityId::Account(account)));
     let is_there = |row: &dyn HasHome| {
         row.home() == lost_home && (is_lost(row) || state.was_lost_at_reformation(lost_home))
@@ -206,6 +213,7 @@ fn check_reported_record<M>(
         IdentityRecord::IamResource(row) => row.check(),
     };
     checked.map_err(|error| refused(error.to_string()))?;
+
     // The account may already have its new home.
     let account = owning_account(record).and_then(|account| state.account(account));
     let home = account.map_or(lost_home, |account| &account.home);

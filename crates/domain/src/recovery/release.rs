@@ -26,6 +26,7 @@ pub(crate) fn accept_release(
         Some(copy) if is_from_owner && is_informed => copy,
         _ => return refused(format!("{from} is not known here as the key's owner and primary")),
     };
+
     // After a restore, the owner may know this copy under another incarnation.
     if notice.stamp > copy.stamp()
         || [copy.incarnation, Incarnation::ALL, Incarnation::UNKNOWN].contains(&notice.incarnation)

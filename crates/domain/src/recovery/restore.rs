@@ -44,6 +44,7 @@ impl State {
     pub fn restored_as(mut self, fresh: &NewIncarnation) -> Option<Self> {
         let region = restored_region(self.region()?, fresh);
         let name = region.name.clone();
+
         self.restore_rows(&name, fresh.time);
         for row in [
             Row::Region(Arc::new(region)),
@@ -51,6 +52,7 @@ impl State {
         ] {
             self.write_row(row.key(), Some(row));
         }
+
         // The backup may predate IAM users. If there are other regions, the successor region creates the
         // users when it takes over the accounts.
         if self.has_level(IAM_LEVEL) && self.peers().next().is_none() {
@@ -58,6 +60,7 @@ impl State {
             give_access_keys_users(&self, &mut changes, &name);
             self.write(changes.into_parts().0);
         }
+
         Some(self)
     }
 
@@ -70,6 +73,7 @@ impl State {
             }
             RecordId::Identity(_) => false,
         };
+
         // The state is changed in place, because a second copy would double the memory of a restore.
         let mut removed: Vec<RowKey> = Vec::new();
         let mut changed: Vec<RowKey> = Vec::new();
@@ -86,6 +90,7 @@ impl State {
                 _ => changed.extend(restored_row(&row, time).map(|row| row.key())),
             }
         }
+
         for key in removed {
             self.write_row(key, None);
         }
@@ -119,6 +124,7 @@ fn restored_region(region: &Region, fresh: &NewIncarnation) -> Region {
     } else {
         region.log_time
     };
+
     Region {
         incarnation: fresh.incarnation,
         feature_level,

@@ -95,17 +95,20 @@ pub(crate) fn save_rolled_back_changes(
     if !state.has_level(ROLLED_BACK_CHANGES_LEVEL) {
         return;
     }
+
     let before = state
         .rolled_back_changes
         .get(&held.name)
         .map(|rolled_back| rolled_back.as_ref().clone());
     let mut rolled_back = before.unwrap_or(RolledBackChanges::none(held.name, state.log_time()));
+
     let last = copy.stamp();
     let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
     if known.is_none_or(|known| known.stamp < last) {
         add_shared_changes(&mut rolled_back, held, record, known);
     }
+
     if held.owner().is_none() {
         let requested = copy
             .replicas
@@ -115,6 +118,7 @@ pub(crate) fn save_rolled_back_changes(
     }
     let target = copy.handover.as_ref().map(|handover| handover.target.clone());
     rolled_back.moved_to = target.or(rolled_back.moved_to);
+
     if !rolled_back.is_empty() {
         changes.put(Row::Aside(Arc::new(rolled_back)));
     }
@@ -133,6 +137,7 @@ fn add_shared_changes(
     if settings.is_some() {
         rolled_back.settings = settings;
     }
+
     let (setting, rotations) = known.map_or_else(
         || (setting_of(record), record.on_demand_count),
         |known| (known.rotation, known.on_demand_count),
@@ -143,6 +148,7 @@ fn add_shared_changes(
     }
     let more = held.rotation.on_demand_count.saturating_sub(rotations);
     rolled_back.on_demand_rotations = rolled_back.on_demand_rotations.saturating_add(more);
+
     let named = |id: &MaterialId| record.import.as_ref().is_some_and(|i| i.materials.contains(id));
     rolled_back.imported = held
         .imported_pending()

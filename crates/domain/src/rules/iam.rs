@@ -36,6 +36,7 @@ fn check_quotas(row: &IamResource) -> Result<(), KmsError> {
         }
         Ok(())
     };
+
     let attached = row.attached_policies.len();
     over("PoliciesPerPrincipal", attached, ATTACHED_POLICIES_MAX)?;
     over(
@@ -45,6 +46,7 @@ fn check_quotas(row: &IamResource) -> Result<(), KmsError> {
     )?;
     over("GroupsPerUser", row.groups.len(), GROUPS_PER_USER_MAX)?;
     over("VersionsPerPolicy", row.versions.len(), POLICY_VERSIONS_MAX)?;
+
     if let Some(provider) = &row.provider {
         let ids = provider.client_ids.len();
         let thumbprints = provider.thumbprints.len();
@@ -56,6 +58,7 @@ fn check_quotas(row: &IamResource) -> Result<(), KmsError> {
         )?;
         over("BytesPerKeySet", provider.key_set.len(), KEY_SET_BYTES_MAX)?;
     }
+
     over("BytesPerResource", text_bytes(row), IAM_TEXT_BYTES_MAX)
 }
 

@@ -76,6 +76,7 @@ fn check_home(state: &State, id: IdentityId, row: &dyn HasHome, region: &Region)
         }
         return Err(KmsError::NotHomeRegion(id, successor.unwrap_or(home).clone()));
     }
+
     if *home != region.name {
         return Err(KmsError::NotHomeRegion(id, home.clone()));
     }

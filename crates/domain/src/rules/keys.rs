@@ -85,6 +85,7 @@ pub(crate) fn remove_key(state: &State, changes: &mut Changes, key: &Key, log_ti
         changes.remove(RowKey::Grant(name, grant.id));
     }
     changes.remove(RowKey::KeyUsage(name));
+
     if let Some((store, material_id)) = state.key_store_of(key).zip(key.current_material)
         && store.hsm().is_some()
     {
@@ -96,12 +97,14 @@ pub(crate) fn remove_key(state: &State, changes: &mut Changes, key: &Key, log_ti
             deleted_at: log_time,
         })));
     }
+
     changes.remove(RowKey::Aside(name));
     for peer in state.peers() {
         if state.outbox_row(&peer.name, &name.into()).is_some() {
             changes.remove(RowKey::Outbox(peer.name.clone(), name.into()));
         }
     }
+
     changes.effect(Effect::Evict {
         key: name,
         material: None,

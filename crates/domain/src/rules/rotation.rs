@@ -79,6 +79,7 @@ pub(crate) fn complete_pending(state: &State, changes: &mut Changes, key: &mut K
     let Some(pending) = key.rotation.pending.take() else {
         return;
     };
+
     let row_key = RowKey::Material(key.name, pending.material_id);
     let row = match changes.pending(&row_key) {
         Some(Some(Row::Material(row))) => Some(row.clone()),
@@ -91,6 +92,7 @@ pub(crate) fn complete_pending(state: &State, changes: &mut Changes, key: &mut K
     let Some(mut row) = row else {
         return;
     };
+
     let material = Arc::make_mut(&mut row);
     material.rotation_date = Some(time);
     material.rotation_kind = Some(pending.kind);

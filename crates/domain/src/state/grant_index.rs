@@ -127,9 +127,11 @@ impl GrantIndex {
         let Some(summaries) = grantees.and_then(|grantees| grantees.get(grantee)) else {
             return false;
         };
+
         let query = query();
         let is_match =
             |((_, id), summary): (&(u64, GrantId), &GrantSummary)| query.may_match(summary) && allows(id);
+
         // A matching constraint is a subset of the request's pairs. Look up each subset by its hash sum,
         // unless scanning the grants is cheaper.
         let are_few =
@@ -137,6 +139,7 @@ impl GrantIndex {
         let Some(hashes) = query.hashes.as_ref().filter(are_few) else {
             return summaries.iter().any(is_match);
         };
+
         let subset_matches = |choice: usize| {
             let chosen = hashes.iter().enumerate().filter(|(at, _)| choice >> at & 1 == 1);
             let sum = chosen.map(|(_, hash)| *hash).fold(0, u64::wrapping_add);

@@ -96,6 +96,7 @@ impl State {
         if !self.has_level(USER_FAILOVER_LEVEL) {
             return false;
         }
+
         let generation = |revision: u64| revision / first_counter(1);
         let key = user.access_key().and_then(|id| self.access_key(&id));
         key.is_some_and(|key| {

@@ -111,6 +111,7 @@ impl Indexes {
                 .entry(secret.wrapping_key)
                 .or_insert(0) += 1;
         }
+
         match row {
             Row::Key(key) => self.add_key(key),
             Row::Material(row) => {
@@ -145,6 +146,7 @@ impl Indexes {
         for secret in row.wrapped() {
             decrement(&mut self.secrets_per_wrapping_key, &secret.wrapping_key);
         }
+
         match row {
             Row::Key(key) => self.remove_key(key),
             Row::Material(row) => {
@@ -177,10 +179,12 @@ impl Indexes {
         }
         self.keys_by_holder.extend(holders_of(key));
         self.keys_by_store.extend(store_entry(key));
+
         self.key_lists.insert(key);
         self.kmip.insert(key);
         self.kmip_attributes.insert(key);
         self.protection.insert(key);
+
         self.deadlines.extend(deadlines_of(key));
         if starts_at_next_pulse(key) {
             self.deletions_to_start.insert(key.name);
@@ -201,12 +205,14 @@ impl Indexes {
         for holder in holders_of(key) {
             self.keys_by_holder.remove(&holder);
         }
+
         for deadline in deadlines_of(key) {
             self.deadlines.remove(&deadline);
         }
         self.deletions_to_start.remove(&key.name);
         self.unconfirmed.remove(&key.name);
         self.pending_disables.remove(&key.name);
+
         self.key_lists.remove(key);
         self.kmip.remove(key);
         self.kmip_attributes.remove(key);

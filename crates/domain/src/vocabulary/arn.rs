@@ -100,6 +100,7 @@ impl FromStr for KeyReference {
         if !text.starts_with("arn:") {
             return Ok(Self::KeyId(text.parse()?));
         }
+
         let mut parts = text.splitn(6, ':').skip(1);
         let mut part = || {
             parts
@@ -111,11 +112,13 @@ impl FromStr for KeyReference {
         let region = part()?;
         let account = part()?;
         let resource = part()?;
+
         if partition != PARTITION || service != "kms" {
             return Err(malformed("the ARN must begin with arn:aws:kms:"));
         }
         let region: RegionName = region.parse()?;
         let account: AccountId = account.parse()?;
+
         if let Some(key_id) = resource.strip_prefix("key/") {
             return Ok(Self::KeyArn(KeyArn {
                 region,

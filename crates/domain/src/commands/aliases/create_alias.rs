@@ -14,6 +14,7 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> Outcome {
     check_not_reserved(&command.alias, KmsError::InvalidAliasName)?;
     UsableKey::check(state, &command.key, Operation::CreateAlias)?;
+
     let account = command.key.account;
     if state.alias(account, &command.alias).is_some() {
         let arn = state.alias_arn(account, &command.alias)?;
@@ -23,6 +24,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
     }
     check_key_quota(state, &command.key)?;
     check_account_quota(state, account)?;
+
     let mut changes = Changes::none();
     let revision = next_revision(state, &mut changes)?;
     record_alias_change(state, &mut changes, &command.key);

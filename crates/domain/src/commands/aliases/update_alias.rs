@@ -15,6 +15,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
     let account = command.key.account;
     let row = state.existing_alias(account, &command.alias)?;
     let target = UsableKey::check(state, &command.key, Operation::UpdateAlias)?.key();
+
     let old_name = KeyName {
         account,
         key_id: row.key_id,
@@ -25,11 +26,13 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
     if old_name != command.key {
         check_key_quota(state, &command.key)?;
     }
+
     let mut changes = Changes::none();
     let mut alias = row.as_ref().clone();
     alias.key_id = command.key.key_id;
     alias.last_updated_date = proposal.time;
     alias.revision = next_revision(state, &mut changes)?;
+
     record_alias_change(state, &mut changes, &old_name);
     record_alias_change(state, &mut changes, &command.key);
     changes.put(Row::Alias(Arc::new(alias)));

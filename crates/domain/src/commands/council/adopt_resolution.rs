@@ -23,6 +23,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         };
     }
     check_adoptable(state, resolution)?;
+
     let mut changes = Changes::none();
     changes.put(Row::Resolution(Arc::new(resolution.clone())));
     for number in state
@@ -32,6 +33,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
     {
         changes.remove(RowKey::Ballot(*number));
     }
+
     if !resolution.motion.lost.is_empty() {
         queue_reports_to_successor(state, &mut changes, resolution);
     }
@@ -59,6 +61,7 @@ fn check_adoptable(state: &State, resolution: &Resolution) -> Result<(), KmsErro
     if resolution.motion.previous != newest.map_or([0; 32], |newest| newest.digest) {
         return refuse("its predecessor differs from this region's latest resolution");
     }
+
     let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
     let known = |voter: &&RegionName| {
         let mut electorate = resolution.motion.electorate(state.council()).iter();
@@ -70,6 +73,7 @@ fn check_adoptable(state: &State, resolution: &Resolution) -> Result<(), KmsErro
     if !resolution.motion.is_decided_by(state.council(), &voters) {
         return refuse("it has too few votes");
     }
+
     let promised = state.ballot(resolution.number).map(|row| &row.promised);
     if resolution.motion.is_break_glass() && promised.is_some_and(|promised| *promised > resolution.ballot) {
         return refuse("this region has since promised a higher ballot");

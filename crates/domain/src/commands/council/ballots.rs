@@ -80,10 +80,12 @@ fn check_ballot(
     if !state.may_contact_peers() && !is_first && !may_reform {
         return refuse("the region is fenced: it was restored or rolled back, and cannot vote");
     }
+
     let newest = state.newest_resolution().map_or(0, |newest| newest.number);
     if number != newest + 1 {
         return Ok(Err(BallotResponse::Newest(newest)));
     }
+
     state.check_not_witness(&ballot.region)?;
     let council = state.council();
     let is_forming = council.is_empty() || may_reform;
@@ -95,6 +97,7 @@ fn check_ballot(
     if !may_propose || !(is_forming || state.is_council_member()) {
         return refuse("only council members can propose resolutions and vote");
     }
+
     let row = state.ballot(number);
     let promised_round = row.map_or(0, |row| row.promised.round);
     if ballot.round > promised_round.saturating_add(ROUNDS_AHEAD_MAX) {

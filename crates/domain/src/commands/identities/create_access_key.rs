@@ -28,6 +28,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
     if command.secret.wrapping_key != region.wrapping_key {
         return Err(KmsError::StaleGuard);
     }
+
     let mut changes = Changes::none();
     let user = match command.user {
         Some(user) => Some(existing_user(state, command, user)?),
@@ -43,6 +44,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
     {
         return Err(too_many(command));
     }
+
     let access_key = AccessKey {
         id: command.id,
         principal: command.principal.clone(),

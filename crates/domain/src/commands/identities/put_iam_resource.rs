@@ -20,12 +20,14 @@ use crate::{Changes, KmsError, Reply, State};
 pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
     let region = deciding_region(state)?;
     active_home_account(state, requested.account)?;
+
     let held = state.iam_resource(&requested.id);
     let read = held.map_or(0, |held| held.revision);
     let is_changeable = held.is_none_or(|held| held.account == requested.account && !held.deleted);
     if requested.revision != read || !is_changeable {
         return Err(KmsError::StaleGuard);
     }
+
     // After a split brain, this region may be the account's home while the other side still holds one of its
     // rows.
     if let Some(held) = held
@@ -36,6 +38,7 @@ pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
         let id = IdentityId::IamResource(held.id);
         return Err(KmsError::NotHomeRegion(id, held.home.clone()));
     }
+
     check_resource(requested)?;
     if requested.deleted {
         check_unused(state, requested)?;
@@ -49,6 +52,7 @@ pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
             check_quota(state, requested)?;
         }
     }
+
     let revision = read.saturating_add(1);
     let row = IamResource {
         home: region.name.clone(),
@@ -57,6 +61,7 @@ pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
         creation_date: held.map_or(requested.creation_date, |held| held.creation_date),
         ..requested.clone()
     };
+
     let mut changes = Changes::none();
     change_home_row(state, &mut changes, row);
     Ok((Reply::Done, changes))

@@ -23,6 +23,7 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
     };
     let mut key = key.as_ref().clone();
     let drops_row = may_change_shared_state(state, &key);
+
     let mut changed = false;
     let mut shared = false;
     for id in ids {
@@ -47,6 +48,7 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
     if !(changed || shared) {
         return;
     }
+
     // Count from the stored revision, so that one log entry raises it only once.
     key.revisions.authz = before.revisions.authz.saturating_add(1);
     key.revisions.material = key.revisions.material.saturating_add(1);

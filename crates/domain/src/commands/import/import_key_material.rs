@@ -99,6 +99,7 @@ fn import_again(
         return Err(KmsError::Internal("the key material is not imported".into()));
     };
     check_id(command, id)?;
+
     let description = command.description.as_ref().unwrap_or(&imported.description);
     changes.put(Row::Material(Arc::new(Material {
         wrapped: Some(command.material.wrapped.clone()),
@@ -112,6 +113,7 @@ fn import_again(
         ..material.as_ref().clone()
     })));
     evict(changes, material);
+
     let mut key = with_raised_revisions(held);
     import_of(&mut key).absent.remove(&id);
     report_imports(state, changes, &mut key);
@@ -133,6 +135,7 @@ fn import_new(
     }
     check_accepts_new_material(state, held, arn)?;
     check_new_material(state, held, &command.material)?;
+
     let mut key = with_raised_revisions(held);
     let id = command.material.material_id;
     if key.current_material.is_none() {
@@ -143,6 +146,7 @@ fn import_new(
     } else {
         import_of(&mut key).pending = Some(id);
     }
+
     changes.put(Row::Material(Arc::new(Material {
         key: key.name,
         material_id: id,

@@ -17,6 +17,7 @@ pub(crate) fn handle(state: &State, parameters: &ImportParameters) -> Outcome {
             "the new import token already exists or is marked as used".into(),
         ));
     }
+
     let mut changes = Changes::none();
     let mut kept: Vec<&Arc<ImportParameters>> = state.import_parameters_of(parameters.key).collect();
     kept.sort_unstable_by_key(|row| (row.expires, row.id));
@@ -24,6 +25,7 @@ pub(crate) fn handle(state: &State, parameters: &ImportParameters) -> Outcome {
     for row in kept.into_iter().take(surplus) {
         changes.remove(RowKey::ImportParameters(row.key, row.id));
     }
+
     changes.put(Row::ImportParameters(Arc::new(parameters.clone())));
     Ok((Reply::Done, changes))
 }

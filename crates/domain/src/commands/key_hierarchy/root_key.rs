@@ -107,6 +107,7 @@ pub(super) fn commit(
     if !is_ready || !covers_state {
         return Err(KmsError::StaleGuard);
     }
+
     let is_new = |wrapped: &[u8]| wrapping_root(wrapped) == Some(command.new_key);
     let all_new = wrapping_keys
         .iter()
@@ -116,6 +117,7 @@ pub(super) fn commit(
     if !all_new {
         return Err(refused("a key in the commit is not wrapped by the new root key"));
     }
+
     rotation.committed = true;
     rotation.reports.clear();
     let former = FormerRootKey {
@@ -123,6 +125,7 @@ pub(super) fn commit(
         replaced_at: now,
     };
     remember(&mut row.former_root_keys, former);
+
     for key in wrapping_keys {
         changes.put(Row::WrappingKey(Arc::new(key.clone())));
     }

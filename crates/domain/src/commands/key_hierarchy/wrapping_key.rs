@@ -34,6 +34,7 @@ pub(super) fn rotate(
              expire, or run `kmsctl region end-sessions`"
         )));
     }
+
     if command.destroys {
         if row.root_rotation.is_some() {
             return Err(refused(
@@ -45,6 +46,7 @@ pub(super) fn rotate(
             wrapping_key: key.id,
         });
     }
+
     row.retiring.push(RetiringKey {
         id: region.wrapping_key,
         replaced_at: now,
@@ -53,6 +55,7 @@ pub(super) fn rotate(
     if let Some(schedule) = &mut row.schedule {
         schedule.next = now.plus_days(schedule.period_days);
     }
+
     changes.put(Row::WrappingKey(Arc::new(key.clone())));
     changes.put(Row::Region(Arc::new(Region {
         wrapping_key: key.id,

@@ -15,6 +15,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &UpdateKeyStor
     if held.revision != command.revision {
         return Err(KmsError::StaleGuard);
     }
+
     let backend = command.backend.as_ref().unwrap_or(&held.backend);
     if backend.store_type() != held.backend.store_type() {
         return Err(KmsError::Validation(
@@ -22,6 +23,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &UpdateKeyStor
         ));
     }
     check_connection_state(held, backend, command.secret.is_some())?;
+
     let mut store = KeyStore::clone(held);
     if let Some(name) = &command.name {
         store.name.clone_from(name);
@@ -37,6 +39,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &UpdateKeyStor
         store.rejected_by.clear();
         store.raise_revision();
     }
+
     check_settings(state, &store)?;
     put(store)
 }

@@ -119,9 +119,11 @@ fn complete_replica(state: &State, command: &AdoptKey) -> Result<Changes, KmsErr
             "{arn} is linked; unlink it first"
         )));
     }
+
     check_description(&wanted.description)?;
     check_policy(&wanted.policy)?;
     check_tags(&wanted.tags)?;
+
     let mut key = Key {
         description: wanted.description.clone(),
         policy: wanted.policy.as_str().into(),
@@ -131,6 +133,7 @@ fn complete_replica(state: &State, command: &AdoptKey) -> Result<Changes, KmsErr
     };
     check_text_bytes(&key)?;
     key.raise_authz_revision();
+
     let mut changes = Changes::none();
     changes.put(Row::Key(Arc::new(key)));
     Ok(changes)

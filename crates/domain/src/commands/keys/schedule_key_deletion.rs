@@ -27,14 +27,17 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
         let (_, arn) = state.existing_key(&command.key)?;
         return Err(KmsError::InvalidState(arn, StateProblem::Offered));
     }
+
     let mut deletion = Deletion::after_days(days, proposal.time);
     if let Some((owner, link)) = key.owner().zip(key.link()) {
         return schedule_protected(state, key, owner, link, deletion, proposal.time);
     }
+
     if key.has_replicas() {
         deletion.shown_date = None;
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
     }
+
     let mut changes = Changes::none();
     replace_key(&mut changes, key, |key| {
         key.deletion = Some(deletion);
@@ -44,6 +47,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
         key: command.key,
         material: None,
     });
+
     let deletion_date = deletion.shown_date;
     Ok((Reply::DeletionScheduled { deletion_date }, changes))
 }
@@ -63,6 +67,7 @@ fn schedule_protected(
             key.name.key_id
         )));
     }
+
     // A failover can roll back the deletion, but not a disable.
     let mut key = Key {
         deletion: Some(deletion),
@@ -72,6 +77,7 @@ fn schedule_protected(
         key.raise_authz_revision();
     }
     let changes = disable_all_copies(state, &key, &[new_disable(owner, &link.disables, time)]);
+
     let deletion_date = deletion.shown_date;
     Ok((Reply::DeletionScheduled { deletion_date }, changes))
 }

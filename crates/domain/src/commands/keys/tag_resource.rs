@@ -16,12 +16,14 @@ pub(crate) fn handle(state: &State, command: &TagResource) -> Outcome {
     if tags == key.tags {
         return Ok((Reply::Done, Changes::none()));
     }
+
     let mut key = key.as_ref().clone();
     key.tags = tags;
     key.revisions.tags = key.revisions.tags.saturating_add(1);
     // Policy conditions can depend on tags.
     key.raise_authz_revision();
     check_text_bytes(&key)?;
+
     let mut changes = Changes::none();
     changes.put(Row::Key(Arc::new(key)));
     Ok((Reply::Done, changes))

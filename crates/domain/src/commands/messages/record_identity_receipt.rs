@@ -14,6 +14,7 @@ pub(crate) fn handle(state: &State, receipt: &IdentityReceipt) -> Outcome {
     current_region(state)?;
     let peer = state.peer(&receipt.from);
     let peer = peer.ok_or_else(|| KmsError::RegionNotPaired(receipt.from.clone()))?;
+
     let record = RecordId::Identity(receipt.id);
     let mut changes = Changes::none();
     let is_due = state.outbox_row(&receipt.from, &record).is_some();
@@ -21,6 +22,7 @@ pub(crate) fn handle(state: &State, receipt: &IdentityReceipt) -> Outcome {
         && state
             .home_row(receipt.id)
             .is_some_and(|row| row.revision() == receipt.revision);
+
     let mut settled = !is_due;
     if is_due && is_current {
         match &receipt.outcome {
@@ -38,6 +40,7 @@ pub(crate) fn handle(state: &State, receipt: &IdentityReceipt) -> Outcome {
             }
         }
     }
+
     if !settled {
         changes.effect(Effect::Ship {
             peer: receipt.from.clone(),

@@ -18,6 +18,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
     if state.peer(&receipt.from).is_none() {
         return Err(KmsError::RegionNotPaired(receipt.from.clone()));
     }
+
     let mut changes = Changes::none();
     let is_for_notice = state.pending_notice(&receipt.key, &receipt.from) == Some(receipt.incarnation);
     let orphan = state.key(&receipt.key).filter(|key| {
@@ -34,6 +35,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
                     ..
                 }
         );
+
     match &receipt.stamp {
         _ if is_implausible => {}
         _ if is_for_notice => apply_notice_receipt(state, receipt, &mut changes),
@@ -48,6 +50,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
         }
         Some(stamp) => apply_record_receipt(state, region, proposal, receipt, stamp, &mut changes),
     }
+
     let settled = match changes.pending(&RowKey::Outbox(receipt.from.clone(), receipt.key.into())) {
         Some(row) => row.is_none(),
         None => state.outbox_row(&receipt.from, &receipt.key.into()).is_none(),

@@ -22,6 +22,7 @@ pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
             "{arn} is not a multi-Region key."
         )));
     }
+
     let mut key = Key::clone(held);
     let mut changes = Changes::none();
     // Unlinking is always possible locally, even while the copy cannot change shared state.
@@ -30,10 +31,12 @@ pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
         changes.put(Row::Key(Arc::new(key)));
         return Ok((Reply::Done, changes));
     }
+
     check_active_primary(state, held, &arn)?;
     if !state.is_active_primary(held) {
         return Err(KmsError::KeyUnavailable(arn));
     }
+
     key.set_link(command.links.then(|| {
         Link {
             in_force: true,
@@ -48,6 +51,7 @@ pub(crate) fn handle(state: &State, command: &LinkKey) -> Outcome {
         }
     }));
     check_text_bytes(&key)?;
+
     let reply = shared_change(state, &mut changes, key);
     Ok((reply, changes))
 }

@@ -17,6 +17,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ReplicateKey)
     usable.key().check_not_kmip(usable.arn())?;
     let multi_region = deciding_primary(state, region, usable.key(), usable.arn())?;
     check_target(state, usable.key(), usable.arn(), multi_region, &command.region)?;
+
     check_description(&command.description)?;
     check_policy(&command.policy)?;
     check_tags(&command.tags)?;
@@ -24,6 +25,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ReplicateKey)
         .principal
         .clone()
         .ok_or_else(|| KmsError::AccessDenied("ReplicateKey needs an authenticated caller".into()))?;
+
     let mut key = usable.key().as_ref().clone();
     if let Some(multi_region) = &mut key.multi_region {
         let creation = ReplicaCreation {
@@ -42,6 +44,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ReplicateKey)
         );
     }
     check_text_bytes(&key)?;
+
     let mut changes = Changes::none();
     let reply = shared_change(state, &mut changes, key);
     Ok((reply, changes))

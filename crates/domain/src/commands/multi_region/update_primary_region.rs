@@ -22,12 +22,14 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimar
     if held.owner() != Some(&command.target) {
         UsableKey::check(state, &command.key, Operation::UpdatePrimaryRegion)?;
     }
+
     let multi_region = deciding_primary(state, region, held, arn)?;
     check_target(state, held, arn, multi_region, command)?;
     if held.rotation.pending.is_some() {
         return Err(KmsError::InvalidState(arn.clone(), StateProblem::RotationPending));
     }
     check_proof(state, multi_region, command)?;
+
     let mut key = held.as_ref().clone();
     if let Some(multi_region) = &mut key.multi_region {
         multi_region.handover = Some(Box::new(Handover {
@@ -41,6 +43,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimar
         }
     }
     count_authz_change(held, &mut key);
+
     let mut changes = Changes::none();
     let reply = shared_change(state, &mut changes, key);
     Ok((reply, changes))

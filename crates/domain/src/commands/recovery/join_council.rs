@@ -26,6 +26,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
         ));
     };
     check_chain(state, first, &command.resolutions)?;
+
     // Only a break-glass resolution moves the surviving side into a generation above every role that this
     // side may have taken.
     let declares_own_loss =
@@ -44,6 +45,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
              --although-it-answers --break-glass`"
         ));
     };
+
     let mut changes = Changes::none();
     for number in state.resolutions.keys().filter(|number| **number >= first.number) {
         changes.remove(RowKey::Resolution(*number));
@@ -54,6 +56,7 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     for number in state.ballots.keys() {
         changes.remove(RowKey::Ballot(*number));
     }
+
     let kept = state
         .resolutions
         .values()
@@ -79,6 +82,7 @@ fn check_chain(state: &State, first: &Resolution, resolutions: &[Resolution]) ->
                 resolution.number
             ));
         }
+
         let members = before.map_or(&[][..], |before| &before.motion.members);
         let voters: Vec<&RegionName> = resolution.votes.iter().map(|vote| &vote.region).collect();
         if !resolution.motion.is_decided_by(members, &voters) {

@@ -24,11 +24,13 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
             name.key_id
         )));
     };
+
     let mut changes = Changes::none();
     if !command.adopts {
         changes.remove(RowKey::Aside(name));
         return Ok((Reply::Done, changes));
     }
+
     let (held, arn) = state.existing_key(&name)?;
     if held.is_replica() || !state.is_active_primary(held) {
         let copy = held.multi_region.as_deref();
@@ -38,6 +40,7 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
              Make the changes there, or fail back with `kmsctl disaster give-back` and try again"
         )));
     }
+
     let mut remaining = state.not_in_force(kept).unwrap_or_else(|| kept.as_ref().clone());
     let mut key = held.as_ref().clone();
     set_rotation(state, &mut remaining, &mut key)?;
@@ -50,10 +53,12 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
             request_replica(state, copy, target, *incarnation, creation);
         }
     }
+
     changes.remove(RowKey::Aside(name));
     if !remaining.is_empty() {
         changes.put(Row::Aside(Arc::new(remaining)));
     }
+
     let reply = if key == **held {
         Reply::Done
     } else {

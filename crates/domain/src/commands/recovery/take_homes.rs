@@ -26,6 +26,7 @@ pub(crate) fn handle(state: &State, command: &TakeHomes) -> Outcome {
     if !is_current {
         return Ok((Reply::Done, changes));
     }
+
     for id in &command.identities {
         if !state
             .home_row(*id)

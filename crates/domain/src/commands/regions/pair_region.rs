@@ -27,6 +27,7 @@ const HPKE_PUBLIC_BYTES: usize = 1_216;
 /// also queues the keys, and discards the acknowledgements of the previous incarnation.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> Outcome {
     check(state, peer)?;
+
     let mut changes = Changes::none();
     let is_new_incarnation = state
         .peer(&peer.name)
@@ -42,6 +43,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> 
         queue_pending_notices(state, &mut changes, &peer.name);
         mark_home_rows_dirty(state, &mut changes, current_region(state)?, &peer.name);
     }
+
     if state.published_endpoints(&peer.name).is_some() {
         changes.remove(RowKey::Endpoints(peer.name.clone()));
     }

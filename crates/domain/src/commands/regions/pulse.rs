@@ -38,8 +38,10 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
         .clone();
     region.log_time = region.log_time.max(median);
     let log_time = region.log_time;
+
     let mut changes = Changes::none();
     changes.put(Row::Region(Arc::new(region)));
+
     // A fenced region deletes nothing: owners cannot cancel a deletion while it is fenced, and it may have
     // missed a cancellation.
     if state.check_fence().is_ok() {
@@ -52,6 +54,7 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
         );
         delete_expired_materials(state, &mut changes, log_time);
     }
+
     drop_expired_import_parameters(state, &mut changes, log_time);
     request_rotations(state, &mut changes, log_time);
     drop_expired_answers(state, &mut changes, log_time);

@@ -15,6 +15,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
         return Ok((Reply::Done, changes));
     }
     check_not_needed(state, peer)?;
+
     for row in state.outbox_of(peer, None) {
         changes.remove(RowKey::Outbox(peer.clone(), row.record));
     }
@@ -42,6 +43,7 @@ fn check_not_needed(state: &State, peer: &RegionName) -> Result<(), KmsError> {
             key.name.key_id
         )));
     }
+
     // A lost region cannot acknowledge a deletion, so do not wait for it.
     let mut unacknowledged = state.unreported_tombstones();
     if !state.is_lost(peer)
@@ -52,6 +54,7 @@ fn check_not_needed(state: &State, peer: &RegionName) -> Result<(), KmsError> {
             tombstone.key.key_id
         )));
     }
+
     if let Some(account) = state
         .accounts()
         .find(|row| row.home == *peer && row.status != AccountStatus::Deleted)
@@ -61,6 +64,7 @@ fn check_not_needed(state: &State, peer: &RegionName) -> Result<(), KmsError> {
             account.id
         )));
     }
+
     if state.is_council_member() && state.is_member(peer) {
         return Err(KmsError::Validation(format!(
             "cannot unpair {peer}: it is a member of the council. Run `kmsctl council dismiss {peer}` first"

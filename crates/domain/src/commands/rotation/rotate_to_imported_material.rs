@@ -25,6 +25,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
             "only an imported key rotates to imported key material".into(),
         ));
     }
+
     let Some(material) = material_held_everywhere(state, held) else {
         return Err(KmsError::InvalidState(
             arn.clone(),
@@ -32,12 +33,14 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
         ));
     };
     check_on_demand_quota(held, arn, ON_DEMAND_ROTATIONS_MAX)?;
+
     let mut changes = Changes::none();
     changes.put(Row::Material(Arc::new(Material {
         rotation_date: Some(proposal.time),
         rotation_kind: Some(RotationKind::OnDemand),
         ..material.clone()
     })));
+
     let mut key = held.as_ref().clone();
     key.current_material = Some(material.material_id);
     import_of(&mut key).pending = None;
@@ -45,6 +48,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
     key.revisions.material = key.revisions.material.saturating_add(1);
     // DeleteImportedKeyMaterial defaults to the current material, so guards that read the old one are stale.
     key.raise_authz_revision();
+
     let reply = shared_change(state, &mut changes, key);
     Ok((reply, changes))
 }

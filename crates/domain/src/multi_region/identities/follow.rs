@@ -28,6 +28,7 @@ pub(crate) fn adopt_identity(
         report_only_to(state, changes, home, shipment.record.id());
         return refused(report_pending(home));
     }
+
     // Anything still queued about this identity is now out of date.
     let id = shipment.record.id().into();
     for peer in state
@@ -36,6 +37,7 @@ pub(crate) fn adopt_identity(
     {
         changes.remove(RowKey::Outbox(peer.name.clone(), id));
     }
+
     match &shipment.record {
         IdentityRecord::Account(record) => {
             let has_new_home = |held: &Arc<Account>| {
@@ -62,6 +64,7 @@ pub(crate) fn adopt_identity(
         }
         IdentityRecord::IamResource(row) => changes.put(row.at_home(home).into()),
     }
+
     IdentityOutcome::Adopted {
         revision: shipment.record.revision(),
     }

@@ -55,6 +55,7 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
     let Some(held) = offered.held(state) else {
         return offered.check_new(state);
     };
+
     let is_lost = state.has_lost_home(held.home(), held.revision());
     let is_successor = state.was_successor(offered.home(), offered.revision(), held.home(), held.revision())
         || (is_lost && state.successor_of(&**held) == Some(offered.home()));
@@ -64,10 +65,12 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
         // This region's pending report may revoke a permission, so the new home must merge it first.
         return Err(refused(report_pending(offered.home())));
     }
+
     check_revision(&held.without_secret(), offered)?;
     if is_lost && replaces(state, offered, held) {
         return Ok(());
     }
+
     let comes_back = held.is_deleted() && !offered.is_deleted() && !must_report_first(state, offered);
     if comes_back || !offered.keeps_immutable_fields(held) {
         return Err(refused(T::IMMUTABLE_MESSAGE));
@@ -175,6 +178,7 @@ pub(crate) fn is_reported(
     if !state.has_lost_home(row.home(), row.revision()) {
         return (*row.home() == region.name).then_some(false);
     }
+
     // A queued report may be for the successor of an earlier failover.
     let is_due = state.outbox_row(peer, &row.id().into()).is_some();
     let is_successor = state.successor_of(row) == Some(peer);

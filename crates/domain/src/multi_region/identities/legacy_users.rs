@@ -52,6 +52,7 @@ impl<'a> LegacyUsers<'a> {
         if let Some(id) = self.created.get(&named) {
             return *id;
         }
+
         let id = IamId::of_access_key(access_key);
         let user = IamResource {
             attached_policies: ADMINISTRATOR_ACCESS.id().into_iter().collect(),

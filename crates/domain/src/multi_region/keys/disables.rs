@@ -17,6 +17,7 @@ use std::sync::Arc;
 pub(crate) fn disable_all_copies(state: &State, held: &Key, disables: &[SharedDisable]) -> Changes {
     let mut key = held.clone();
     let mut changes = Changes::none();
+
     if let Some(link) = key.link_mut() {
         merge(state, &mut link.disables, disables);
         link.is_disable_pending = true;
@@ -30,6 +31,7 @@ pub(crate) fn disable_all_copies(state: &State, held: &Key, disables: &[SharedDi
             material: None,
         });
     }
+
     if state.is_active_primary(held) {
         shared_change(state, &mut changes, key);
     } else {

@@ -42,6 +42,7 @@ pub(crate) fn has_revoked_record(state: &State, copy: &MultiRegion) -> bool {
     if state.has_revoked_takeover(copy) {
         return true;
     }
+
     let has_ended = state.is_break_glass() && state.ended_by(&copy.epoch).is_some();
     let is_checked = has_ended && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
     if !is_checked {
@@ -50,6 +51,7 @@ pub(crate) fn has_revoked_record(state: &State, copy: &MultiRegion) -> bool {
     let Some(takeover) = copy.takeovers.last() else {
         return false;
     };
+
     let mut taken = Vec::new();
     let numbers = takeover.stamp.epoch.generation() + 1..=copy.epoch.generation();
     for resolution in numbers.map_while(|number| state.resolution(number)) {
@@ -121,6 +123,7 @@ fn is_succeeded_by(state: &State, held: &Epoch, next: &Epoch, proofs: &[Handover
     if !is_ended {
         return false;
     }
+
     let resolution = state.resolution(next.generation());
     let Some((resolution, taker)) = resolution.and_then(|r| Some((r, r.motion.member(&next.region)?))) else {
         return false;

@@ -37,13 +37,16 @@ pub(crate) fn create_replica(
     if let Some(missing) = missing_material(state, view, shipped) {
         return refused(format!("key material {missing} has not arrived"));
     }
+
     let record = view.record;
     let mut key = new_replica(state, view, creation);
     if let Err(error) = check_text_bytes(&key) {
         return refused(error.to_string());
     }
+
     add_materials(state, changes, &mut key, shipped, view);
     follow(state, changes, &mut key, view, shipped.complete);
+
     if let Some(tombstone) = state.tombstone(&view.key) {
         // A primary that ships a new incarnation already knows that the earlier one was deleted.
         let mut tombstone = Tombstone {
@@ -56,6 +59,7 @@ pub(crate) fn create_replica(
         }
         put_tombstone(state, changes, tombstone);
     }
+
     changes.put(Row::Key(Arc::new(key)));
     AcceptOutcome::Adopted {
         stamp: record.stamp.clone(),
@@ -127,15 +131,18 @@ pub(super) fn follow(
 ) {
     let record = view.record;
     follow_rotation(key, record);
+
     if let Some(object) = &record.kmip {
         set_object(key, object);
     }
     if record.is_adopted && state.adoption(&key.name).is_none() {
         changes.put(Row::Adoption(Arc::new(key.name.into())));
     }
+
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record);
     let has_dropped_bytes = follow_import(state, changes, key, record);
+
     let Some(multi_region) = &mut key.multi_region else {
         return;
     };
@@ -146,6 +153,7 @@ pub(super) fn follow(
     }
     multi_region.creating &= !complete;
     follow_replication(state, multi_region, view);
+
     let must_report_again = on_record_followed(state, changes, key, view);
     if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
         report_imports(state, changes, key);
@@ -164,6 +172,7 @@ fn follow_rotation(key: &mut Key, record: &SharedRecord) {
     if key.rotation != rotation || key.current_material != record.current_material {
         key.revisions.material = key.revisions.material.saturating_add(1);
     }
+
     key.rotation = rotation;
     key.current_material = record.current_material;
 }
@@ -175,11 +184,13 @@ fn follow_replication(state: &State, multi_region: &mut MultiRegion, view: &Reco
     multi_region.epoch = record.stamp.epoch.clone();
     multi_region.shared_revision = record.stamp.shared_revision;
     multi_region.epoch_promised = multi_region.epoch_promised.max(record.stamp.epoch.counter);
+
     let incarnations = record
         .replicas
         .iter()
         .map(|(name, incarnation)| (name, *incarnation));
     multi_region.replicas = unacknowledged_replicas(incarnations, &record.excluded);
+
     multi_region.takeovers.clone_from(&record.takeovers);
     multi_region.lost_home.clone_from(&record.lost_home);
     multi_region.lost_copies.clone_from(&record.lost_copies);

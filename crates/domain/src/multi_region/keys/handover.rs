@@ -124,6 +124,7 @@ pub(crate) fn respond_to_handover(
         HandoverRule::Decline(reason) => Some(reason),
         HandoverRule::Accept => None,
     };
+
     let mut key = held.clone();
     add_materials(state, changes, &mut key, shipped, view);
     // This copy may still consider itself primary, if the role returns before it learned that its own
@@ -135,6 +136,7 @@ pub(crate) fn respond_to_handover(
     {
         multi_region.epoch_promised = multi_region.epoch_promised.max(epoch.counter);
     }
+
     let decline = decline.or(key.awaits_import().then_some(DeclineReason::PendingImport));
     if let Some(reason) = decline {
         count_authz_change(held, &mut key);
@@ -146,6 +148,7 @@ pub(crate) fn respond_to_handover(
             reason: reason.as_str().to_owned(),
         };
     }
+
     become_primary(&mut key, view, region, epoch);
     count_authz_change(held, &mut key);
     reset_holders(state, changes, &key, &BTreeSet::from([view.from.clone()]));

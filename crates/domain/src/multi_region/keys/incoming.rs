@@ -113,6 +113,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             "only an ordinary key with generated material can be protected",
         ));
     }
+
     let names_us = record.replicas.get(to) == Some(&view.replica_incarnation);
     if !names_us
         || record.replicas.contains_key(view.from) != view.is_reported()
@@ -120,6 +121,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
     {
         return Err(refused("the record's replica set is invalid"));
     }
+
     if let Some(next) = &record.handover {
         let step = HandoverProof {
             from: record.stamp.epoch.clone(),
@@ -130,6 +132,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             return Err(refused("the handover does not name a replica at the next epoch"));
         }
     }
+
     let exceeds_limits =
         record.takeovers.len() > TAKEOVERS_MAX || record.lost_copies.len() > REPLICAS_PER_KEY_MAX;
     let is_replica = |name: &RegionName| record.replicas.contains_key(name);
@@ -138,6 +141,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
             "the record's failover history, lost replicas or exclusions are invalid",
         ));
     }
+
     if record
         .linked
         .as_ref()
@@ -145,6 +149,7 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
     {
         return Err(refused("the record's linked policy, tags or aliases are invalid"));
     }
+
     check_import_form(record)?;
     check_kmip_form(record)?;
     view.creation.map_or(Ok(()), check_creation)
@@ -162,6 +167,7 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
     let Some(import) = &record.import else {
         return Ok(());
     };
+
     if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
         return Err(refused("the record lists more key materials than a key may have"));
     }

@@ -78,12 +78,14 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         }
         _ => {}
     }
+
     let mut key = match changes.pending(&RowKey::Key(*name)) {
         Some(Some(Row::Key(changed))) => Key::clone(changed),
         _ => Key::clone(held),
     };
     let decides = state.is_active_primary(held);
     key.set_link(Some(touched_link(before, how, decides)));
+
     let linked = Linked::of(&key);
     // The copy of a protected key cannot withdraw a pending disable.
     if linked == Linked::of(held) && (held.owner().is_none() || key.enabled == held.enabled) {
@@ -92,6 +94,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         }
         return Ok(());
     }
+
     let (_, arn) = state.existing_key(name)?;
     if !decides && let Some(owner) = held.owner() {
         if !held.is_replica() {
@@ -107,6 +110,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
              them there, or have an operator unlink this copy."
         )));
     }
+
     // The linked aliases include those that point to other keys in this region, so they can exceed the quota.
     if linked.is_some_and(|linked| !linked.is_well_formed()) {
         return Err(KmsError::LimitExceeded(format!(
@@ -114,6 +118,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         )));
     }
     check_text_bytes(&key)?;
+
     shared_change(state, changes, key);
     Ok(())
 }
@@ -123,6 +128,7 @@ fn touched_link(before: &Link, how: Touch<'_>, decides: bool) -> Link {
     let mut link = before.clone();
     link.has_disabled &= !matches!(how, Touch::Enables | Touch::Disables | Touch::SchedulesDeletion);
     link.is_disable_pending &= !matches!(how, Touch::Enables);
+
     match how {
         _ if !link.in_force => {}
         Touch::GainsAlias(alias) => {
@@ -145,6 +151,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     {
         return follow_settings(state, changes, key, linked, settings);
     }
+
     let Some(mut link) = key.link().cloned() else {
         return;
     };
@@ -154,6 +161,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
         link.is_disable_pending = false;
         return key.set_link(Some(link));
     };
+
     // A new primary may have missed the last disable of the lost one.
     let has_new_primary = key
         .multi_region
@@ -162,6 +170,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     link.is_disable_pending |= has_new_primary && linked.enabled && !link.enabled && !key.enabled;
     link.is_disable_pending &= lacks_any(state, &linked.disables, &link.disables);
     merge(state, &mut link.disables, &linked.disables);
+
     link.enabled = linked.enabled;
     if key.enabled && !linked.enabled && key.deletion.is_none() {
         key.enabled = false;
@@ -171,6 +180,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
             material: None,
         });
     }
+
     let following = with_linked_settings(state, key, &link, linked);
     // Settings that exceed this region's limits are not applied. Operators then see that the link is not in
     // force.
@@ -181,6 +191,7 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     } else {
         key.set_link(Some(link));
     }
+
     if key.tags != before.tags {
         key.revisions.tags = key.revisions.tags.saturating_add(1);
     }
@@ -201,6 +212,7 @@ fn with_linked_settings(state: &State, key: &Key, link: &Link, linked: &Linked) 
     if *following.policy != *policy {
         following.policy = policy.into();
     }
+
     following.set_link(Some(Link {
         in_force: true,
         aliases: linked.aliases.clone(),
@@ -259,12 +271,14 @@ pub(super) fn follow_aliases(
             None => changes.remove(RowKey::Alias(account, (*alias).clone())),
         }
     }
+
     let has_quota = check_account_quota(state, account).is_ok();
     let is_free = |alias: &&AliasName| has_quota && state.alias(account, alias).is_none();
     let free: Vec<&AliasName> = now.iter().filter(is_free).collect();
     for alias in &free {
         point(state, changes, account, alias, key.key_id);
     }
+
     !(lost.is_empty() && free.is_empty())
 }
 

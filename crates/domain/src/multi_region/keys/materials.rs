@@ -82,12 +82,14 @@ pub(crate) fn follow_import(
     let Some(import) = &record.import else {
         return false;
     };
+
     let waited = key.imported_pending().filter(|id| !import.materials.contains(id));
     let dropped = waited.and_then(|id| state.material(&key.name, &id));
     if let Some(material) = dropped {
         remove_material(changes, material);
     }
     let has_dropped_bytes = dropped.is_some_and(|material| material.wrapped.is_some());
+
     let lacks_bytes = |id: &&MaterialId| {
         let material = material_after(state, changes, &key.name, id);
         Some(**id) != import.pending && material.is_some_and(|m| m.wrapped.is_none())
@@ -104,6 +106,7 @@ pub(crate) fn follow_import(
         pending: import.pending,
         absent,
     }));
+
     has_dropped_bytes
 }
 

@@ -72,8 +72,10 @@ pub(crate) fn record_body<R: Reseal>(
     let Some((record, replica)) = shared_record(state, key).zip(replica) else {
         return Ok(None);
     };
+
     let addressee = (replica.incarnation, replica.creation.as_deref().cloned());
     let body = record_for(state, region, peer, key, record, addressee, reseal)?;
+
     // A restored replica may lack the proofs for later handovers, and accepts a proof of possession
     // instead.
     let may_be_restored =
@@ -90,6 +92,7 @@ pub(crate) fn record_body<R: Reseal>(
     } else {
         None
     };
+
     Ok(body.map(|body| with_possession(body, proof)))
 }
 
@@ -169,6 +172,7 @@ pub(crate) fn record_for<R: Reseal>(
     } else {
         Vec::new()
     };
+
     Ok(Some(ShipmentBody::Record {
         record: Box::new(record),
         replica_incarnation,

@@ -75,6 +75,7 @@ pub(super) fn follow_settings(
         return;
     };
     let before = key.clone();
+
     link.is_disable_pending = !key.enabled && lacks_any(state, &linked.disables, &link.disables);
     if !link.is_disable_pending {
         link.disables.clear();
@@ -87,11 +88,13 @@ pub(super) fn follow_settings(
             material: None,
         });
     }
+
     if *key.policy != *linked.policy {
         key.policy = linked.policy.as_str().into();
     }
     key.tags.clone_from(&linked.tags);
     key.description.clone_from(&settings.description);
+
     let is_partner = state.is_partner_copy(key);
     // A partner may have missed a cancellation, so its record never schedules the deletion of the owner's copy.
     let deletion = if is_partner {
@@ -103,6 +106,7 @@ pub(super) fn follow_settings(
         is_final: false,
         ..deletion
     });
+
     let mut has_new_names = false;
     if !is_partner {
         has_new_names = follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
@@ -112,6 +116,7 @@ pub(super) fn follow_settings(
         enabled: linked.enabled,
         ..link
     }));
+
     if has_new_names || *key != before {
         key.raise_authz_revision();
     }
@@ -130,6 +135,7 @@ pub(crate) fn missing_copies(state: &State, key: &Key) -> Vec<RegionName> {
     if !state.has_role(key) || key.was_destroyed() {
         return Vec::new();
     }
+
     let partners = if state.is_partner_copy(key) {
         None
     } else {

@@ -145,6 +145,7 @@ fn record_holding(
     if took_it {
         record_acknowledgement(state, &mut key, &receipt.from, receipt.stamp.as_ref());
     }
+
     let settled = is_current && took_it && receipt.complete && holds_all(state, changes, &key, &receipt.from);
     let mut returns = false;
     if settled {
@@ -154,6 +155,7 @@ fn record_holding(
         let reason = RetryReason::ReplicaNotCurrent.into();
         push_back(state, &receipt.from, &key.name.into(), reason, changes);
     }
+
     let has_rotated = complete_rotation_if_held(state, changes, &mut key, proposal.time);
     if has_rotated || returns {
         shared_change(state, changes, key);

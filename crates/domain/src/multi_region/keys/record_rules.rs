@@ -127,6 +127,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     };
     let record = view.record;
     let known = copy.stamp();
+
     // A protected key has one copy in each region, whichever request created it.
     let is_renamed =
         key.owner().is_some() && view.creation.is_some() && record.stamp > known && !has_ended(state, view);
@@ -140,6 +141,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
             RecordRule::OtherIncarnation
         };
     }
+
     if record.stamp < known && !is_injected(Fault::OlderRecordsReplaceNewer) {
         return if merges_lost_materials(state, view, key, copy) {
             RecordRule::MergeLostMaterials(key)
@@ -150,6 +152,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     if let Some(rule) = classify_generation(state, view, Some(key)) {
         return rule;
     }
+
     // The proofs for the handovers since a backup may no longer exist, so a restored copy trusts possession.
     if let Some(rule) = classify_owner(state, view, copy)
         && !is_confirmed_by(view, key, copy)
@@ -160,12 +163,14 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
             rule
         };
     }
+
     if accepts_lost_materials(state, key)
         && must_send_materials_first(state, view, copy)
         && has_unlisted_material(state, view)
     {
         return RecordRule::PrimaryLacksMaterials;
     }
+
     let replaces_object = key
         .kmip_object()
         .zip(record.kmip.as_deref())
@@ -176,6 +181,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     if changes_type || replaces_object || record.owner() != key.owner() {
         return RecordRule::ImmutableFieldChanged;
     }
+
     match view.offered_here(state) {
         // The failover order, not the offer, selects the successor of a lost region.
         Some(epoch) if !view.is_of_lost_region(state) => RecordRule::HandoverOffered(key, epoch),
@@ -201,6 +207,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     if let Some(rule) = classify_generation(state, view, None) {
         return rule;
     }
+
     let owner = view.record.owner();
     let is_returned = |owner| {
         (state.loss(owner).is_some() || state.tombstone(&view.key).is_some())
@@ -209,6 +216,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     if view.creation.is_some() && owner.is_some_and(|owner| owner != view.from && !is_returned(owner)) {
         return RecordRule::NotFromPrimary;
     }
+
     let generation = view.record.stamp.epoch.generation();
     let Some(creation) = view.creation else {
         // Only a lost primary knew the parameters, or the replica was created after this region's backup.
@@ -222,6 +230,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     if generation < state.generation() {
         return RecordRule::CreationOutdated;
     }
+
     if creation.principal.account() != view.key.account {
         return RecordRule::ForeignAccount(&creation.principal);
     }
@@ -236,6 +245,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
             RecordRule::QuotaReachedRetry
         };
     }
+
     RecordRule::Create
 }
 

@@ -58,6 +58,7 @@ pub(crate) fn remove_replica(
         return;
     };
     let removed = multi_region.replicas.remove(gone);
+
     let is_dismissed = state.loss_status(gone) == LossStatus::Dismissed && state.has_level(LOST_COPIES_LEVEL);
     // If the replica has acknowledged nothing since its region was lost, it was lost with that region and not
     // deleted by its owner. Operators may then re-create it.
@@ -69,6 +70,7 @@ pub(crate) fn remove_replica(
     if (is_dismissed || is_forgotten) && multi_region.lost_copies.len() < REPLICAS_PER_KEY_MAX {
         multi_region.lost_copies.insert(gone.clone());
     }
+
     let was_target = multi_region.handover.as_ref().is_some_and(|h| h.target == *gone);
     if was_target {
         resume_as_primary(&mut key, region);
@@ -77,6 +79,7 @@ pub(crate) fn remove_replica(
     if !key.has_replicas() {
         start_waiting_period(&mut key, time);
     }
+
     count_authz_change(held, &mut key);
     shared_change(state, changes, key);
 }

@@ -97,6 +97,7 @@ pub(crate) fn accept_import_report(
     if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
         return refused("the report lists more key materials than a key may have");
     }
+
     let held = state
         .key(&shipment.key)
         .filter(|key| key.origin == KeyOrigin::External);
@@ -109,6 +110,7 @@ pub(crate) fn accept_import_report(
     if multi_region.role == Role::Replica {
         return not_primary(multi_region, shipment);
     }
+
     let replica = multi_region
         .replicas
         .get(&shipment.from)
@@ -116,6 +118,7 @@ pub(crate) fn accept_import_report(
     let Some(replica) = replica else {
         return refused("that incarnation of the replica is not known here");
     };
+
     let revision = report.revision;
     if revision >= replica.imports_revision {
         set_imported_in(state, key, &shipment.from, report.materials, changes);

@@ -63,6 +63,7 @@ pub fn may_hold_more<'a>(state: &'a State, key: &'a Key) -> BTreeSet<&'a RegionN
     if state.has_role(key) && !state.is_council_member() {
         return BTreeSet::new();
     }
+
     let copy = key.multi_region.iter();
     let others = copy.flat_map(|copy| last_holders(copy).chain(copy.replicas.keys()));
     others.filter(|region| state.peer(region).is_some()).collect()
@@ -113,6 +114,7 @@ pub fn rotation_blocked_by(state: &State, key: &KeyName) -> Vec<RegionName> {
     if multi_region.role == Role::Replica {
         return Vec::new();
     }
+
     let is_alone = !multi_region
         .replicas
         .keys()

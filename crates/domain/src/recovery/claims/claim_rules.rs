@@ -115,6 +115,7 @@ pub(super) fn classify_claim(
     if !state.may_contact_peers() {
         return ClaimRule::Fenced;
     }
+
     let Some(held) = state.key(name) else {
         let reports_deletion =
             state.was_destroyed(name, &claim.stamp) && may_report_deletion(state, region, from, name, claim);
@@ -127,6 +128,7 @@ pub(super) fn classify_claim(
     let Some(copy) = &held.multi_region else {
         return ClaimRule::NotMultiRegion;
     };
+
     let case = ClaimCase {
         state,
         region,
@@ -234,6 +236,7 @@ impl ClaimCase<'_> {
             ..
         } = *self;
         let is_orphan = self.status.is_orphan();
+
         if !self.claimant_may_take_role() {
             return ClaimRule::NoPrimaryYet;
         }
@@ -245,6 +248,7 @@ impl ClaimCase<'_> {
                 ClaimRule::CopyNotProven
             };
         }
+
         if is_orphan && self.has_newer_changes() && !is_injected(Fault::NewerChangesAreIgnored) {
             // A refused record would be shipped again and again, in place of this copy's own claim.
             return if !claim.takes_role && state.has_level(FORGOTTEN_ACTIONS_LEVEL) {
@@ -259,6 +263,7 @@ impl ClaimCase<'_> {
         {
             return ClaimRule::NewerHere;
         }
+
         let is_linked = links(
             state,
             state.last_valid_epoch(copy),
@@ -271,6 +276,7 @@ impl ClaimCase<'_> {
         if !is_orphan && claim.stamp.epoch.region != *from && !self.claimed_epoch_has_ended() {
             return ClaimRule::PrimaryNotLost;
         }
+
         let may_withdraw = state.has_revoked_takeover(copy) && state.has_level(SPLIT_BRAIN_REPLICAS_LEVEL);
         if !claim.takes_role && (self.would_take_role() || may_withdraw) {
             return ClaimRule::ResponderWillClaim;
@@ -281,6 +287,7 @@ impl ClaimCase<'_> {
         if is_orphan && self.goes_first() && competes && !defers {
             return ClaimRule::ResponderGoesFirst;
         }
+
         ClaimRule::Yield
     }
 

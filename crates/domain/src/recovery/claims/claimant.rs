@@ -142,6 +142,7 @@ pub(super) fn advance_claim(
             .extend(unacknowledged_replicas(incarnations, &BTreeSet::new()));
     }
     let held = &key;
+
     let rule = classify_progress(state, region, held, &failover);
     rule.mark_reached();
     match rule {
@@ -176,12 +177,14 @@ pub(super) fn schedule_stale_copy_deletion(
         copy.handover = None;
         copy.failover = Some(Box::new(failover));
     }
+
     let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
     key.deletion.get_or_insert(deletion).is_final |= is_final;
     if is_final {
         // A restored primary may have been waiting for its replicas to be deleted. They are gone now.
         start_waiting_period(&mut key, time);
     }
+
     for peer in state.peers() {
         changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
     }
@@ -206,6 +209,7 @@ fn take_primary_role(
     let Some(copy) = &mut key.multi_region else {
         return;
     };
+
     let (incarnations, lost) = remaining_copies(state, copy, &region.name, failover);
     if !resolution.motion.founders.is_empty() {
         copy.lost_copies.extend(lost);
@@ -213,8 +217,10 @@ fn take_primary_role(
     record_takeover(state, held, copy);
     let alone = resolution.motion.is_break_glass() && state.has_level(REVOKED_TAKEOVER_LEVEL);
     copy.break_glass_digest = alone.then_some(resolution.digest);
+
     start_epoch(copy, taken_epoch(resolution, taker), &incarnations);
     append_yield_proofs(state, resolution, &region.name, failover, copy);
+
     // A primary must outlive its replicas, so a running waiting period is suspended until they are deleted.
     let awaits_replicas = !incarnations.is_empty() && held.owner().is_none();
     if awaits_replicas && let Some(deletion) = &mut key.deletion {
@@ -224,17 +230,20 @@ fn take_primary_role(
     if incarnations.is_empty() && state.has_level(READMISSION_LEVEL) {
         start_waiting_period(&mut key, time);
     }
+
     // Linked replicas must not be more permissive than their new primary.
     if state.has_level(SHARED_REVOCATIONS_LEVEL)
         && let Some(link) = key.link_mut()
     {
         link.enabled &= held.enabled || held.deletion.is_some();
     }
+
     count_authz_change(held, &mut key);
     reset_holders(state, changes, &key, &BTreeSet::new());
     for peer in state.peers() {
         changes.remove(RowKey::Outbox(peer.name.clone(), key.name.into()));
     }
+
     complete_rotation_if_held(state, changes, &mut key, time);
     shared_change(state, changes, key);
 }
@@ -250,6 +259,7 @@ fn start_epoch(copy: &mut MultiRegion, epoch: Epoch, incarnations: &BTreeMap<Reg
             .map(|(name, incarnation)| (name, *incarnation)),
         &copy.excluded(),
     );
+
     copy.handover = None;
     copy.failover = None;
     copy.unconfirmed = false;
@@ -274,6 +284,7 @@ fn append_yield_proofs(
         })
     });
     copy.proofs.extend(yields);
+
     let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
     copy.proofs.drain(..surplus);
 }

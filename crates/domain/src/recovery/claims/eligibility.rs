@@ -90,15 +90,18 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
         let is_able = failover.abstains && is_eligible(state, key);
         let mut yielded_to = failover.yielded_to.iter();
         let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
+
         !failover.claims
             || is_able
             || may_withdraw
             || only_waits()
             || !regions_to_query(state, key, failover).is_empty()
     });
+
     let own = state.region().map(|region| &region.name);
     let newest = state.newest_loss().zip(own);
     let counts = newest.is_some_and(|(newest, own)| newest.motion.member(own).is_some());
+
     state.may_contact_peers() && undecided && counts && state.is_council_member()
 }
 
@@ -144,6 +147,7 @@ pub(crate) fn regions_to_query(state: &State, held: &Key, failover: &FailoverPro
     let Some(region) = state.region() else {
         return Vec::new();
     };
+
     let is_queried = |peer: &RegionName| state.outbox_row(peer, &held.name.into()).is_some();
     let others = copies_yet_to_yield(state, &region.name, held, failover);
     others

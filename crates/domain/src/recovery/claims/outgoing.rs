@@ -22,6 +22,7 @@ pub(crate) fn orphan_body<R: Reseal>(
     let Some((copy, failover)) = key.multi_region.as_deref().zip(current_failover(state, key)) else {
         return Ok(None);
     };
+
     let context = PossessionContext {
         holder: (&region.name, region.incarnation),
         verifier: (&peer.name, peer.incarnation),
@@ -30,6 +31,7 @@ pub(crate) fn orphan_body<R: Reseal>(
     // Prove possession of the oldest material, because every copy has that one.
     let oldest = state.materials_of(key.name, 0).next();
     let possession = oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal));
+
     if let Some(incarnation) = failover.behind.get(&peer.name)
         && let Some(mut record) = shared_record(state, key)
     {
@@ -43,6 +45,7 @@ pub(crate) fn orphan_body<R: Reseal>(
         let body = record_for(state, region, peer, key, record, (*incarnation, None), reseal)?;
         return Ok(body.map(|body| with_possession(body, possession)));
     }
+
     let claims = failover.claims && !failover.yielded_by.contains_key(&peer.name);
     Ok(claims.then(|| {
         ShipmentBody::Claim(Box::new(Claim {

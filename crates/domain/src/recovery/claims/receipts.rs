@@ -104,6 +104,7 @@ pub(crate) fn apply_claim_receipt(
     };
     let from = &receipt.from;
     let record = held.name.into();
+
     let rule = classify_claim_receipt(held, &failover, receipt);
     rule.mark_reached();
     match rule {
@@ -152,6 +153,7 @@ pub(crate) fn apply_claim_receipt(
         }
         ClaimReceiptRule::RecordPending | ClaimReceiptRule::Ignored => return,
     }
+
     let awaits_yield = failover.claims && !failover.yielded_by.contains_key(from);
     if !awaits_yield && !failover.behind.contains_key(from) {
         changes.remove(RowKey::Outbox(from.clone(), record));

@@ -49,12 +49,14 @@ pub(crate) fn respond_to_claim(
 ) -> AcceptOutcome {
     let rule = classify_claim(state, region, from, name, claim);
     rule.mark_reached();
+
     if matches!(rule, ClaimRule::NotMultiRegion)
         && claim.possession.is_some()
         && let Some(key) = state.key(name).filter(|key| may_have_copies(state, key))
     {
         convert_as_restored(state, region, key, changes);
     }
+
     let own = &region.name;
     let yielded = |incarnation| AcceptOutcome::Yielded {
         resolution: state.generation(),
@@ -64,6 +66,7 @@ pub(crate) fn respond_to_claim(
     let held = state
         .key(name)
         .and_then(|key| Some((key, key.multi_region.as_deref()?)));
+
     match (rule, held) {
         (ClaimRule::WrongResolution, _) => wrong_resolution(state, claim),
         (ClaimRule::NotMember, _) => refused(format!("{from} is not a member of the council")),
@@ -150,6 +153,7 @@ fn rejoin_replica(
             }
         }
     }
+
     if key != *held {
         shared_change(state, changes, key);
     } else if copy
@@ -182,6 +186,7 @@ fn replicas_to_record(
         }
     }
     incarnations.insert(from.clone(), claim.incarnation);
+
     incarnations.retain(|region, _| {
         let held = copy.replicas.get(region);
         // A new replica was requested in the claimant's region without knowledge of the copy that is
