@@ -60,9 +60,91 @@ impl WaitingOrphans {
     }
 }
 
+/// The last completed scan of the keys or the identities.
+#[derive(Clone, Copy)]
+struct Scan {
+    /// The number of the resolution that the scan was made for.
+    resolution: u64,
+    finished_at: Instant,
+}
+
+impl Scan {
+    fn finished_now(resolution: u64) -> Self {
+        Self {
+            resolution,
+            finished_at: Instant::now(),
+        }
+    }
+
+    fn is_outdated(self, resolution: u64, interval: Duration) -> bool {
+        self.resolution != resolution || self.finished_at.elapsed() >= interval
+    }
+}
+
+/// What the failover task remembers from one poll to the next.
+#[derive(Default)]
+struct Failover {
+    waiting: Option<WaitingOrphans>,
+    key_scan: Option<Scan>,
+    identity_scan: Option<Scan>,
+}
+
+impl Failover {
+    /// Returns the orphans to claim now: none while this region waits for the regions before it.
+    fn select_orphans(&mut self, shared: &Shared, state: &State) -> BTreeSet<KeyName> {
+        if !is_next(shared, state) {
+            let waiting = self.waiting.get_or_insert_with(|| WaitingOrphans::list(state));
+            let has_stalled = waiting.detect_stall(state);
+            if !has_stalled {
+                return BTreeSet::new();
+            }
+        }
+
+        self.waiting = None;
+        state.orphans_to_claim().map(|key| key.name).collect()
+    }
+
+    /// Claims orphans. After each new resolution, and periodically, also resumes the changes that a loss has
+    /// blocked and relays handovers.
+    async fn settle_keys(&mut self, shared: &Shared, state: &State, interval: Duration) {
+        let mut keys = self.select_orphans(shared, state);
+
+        let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+        let is_scan_due = self
+            .key_scan
+            .is_none_or(|scan| scan.is_outdated(newest, interval));
+        if is_scan_due {
+            keys.extend(state.keys_blocked_by_loss().map(|key| key.name));
+            keys.extend(state.handovers_to_relay());
+        }
+
+        let succeeded = settle(shared, keys.into_iter().collect()).await;
+        if succeeded && is_scan_due {
+            self.key_scan = Some(Scan::finished_now(newest));
+        }
+    }
+
+    /// Takes over the lost regions' identities, once the other regions have sent their copies.
+    async fn inherit_identities(&mut self, shared: &Shared, state: &State, interval: Duration) {
+        // Scan identities rarely: there may be a million access keys, and none to take over for years.
+        let generation = state.generation();
+        let is_scan_due = self
+            .identity_scan
+            .is_none_or(|scan| scan.is_outdated(generation, interval));
+        if !is_scan_due || !all_have_reported(shared, state) {
+            return;
+        }
+
+        let succeeded = take_homes(shared, state).await;
+        if succeeded {
+            self.identity_scan = Some(Scan::finished_now(generation));
+        }
+    }
+}
+
 /// Runs the failover work while this node leads, until cancelled.
 pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: CancellationToken) {
-    let (mut keys_scanned, mut homes_scanned, mut waiting) = (None, None, None);
+    let mut failover = Failover::default();
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -70,44 +152,24 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         }
         let state = shared.region.state();
         if state.generation() == 0 || !shared.region.leads() {
-            waiting = None;
+            failover.waiting = None;
             continue;
         }
         lift_fence(&shared, &state).await;
         record_returns(&shared, &state).await;
-        let mut keys = BTreeSet::new();
-        if is_next(&shared, &state)
-            || waiting
-                .get_or_insert_with(|| WaitingOrphans::list(&state))
-                .detect_stall(&state)
-        {
-            waiting = None;
-            keys.extend(state.orphans_to_claim().map(|key| key.name));
-        }
-        // Scan the keys after each new resolution, and periodically.
-        let newest = state.newest_resolution().map_or(0, |newest| newest.number);
-        let waits = state.losses().any(|loss| loss.is_lost);
-        // A region that has returned can report identities late.
-        let interval = if waits {
-            SCAN_INTERVAL
-        } else {
-            idle_scan_interval(&state)
-        };
-        let due =
-            keys_scanned.is_none_or(|(seen, at): (u64, Instant)| seen != newest || at.elapsed() >= interval);
-        if due {
-            keys.extend(state.keys_blocked_by_loss().map(|key| key.name));
-            keys.extend(state.handovers_to_relay());
-        }
-        if settle(&shared, keys.into_iter().collect()).await && due {
-            keys_scanned = Some((newest, Instant::now()));
-        }
-        // Scan identities rarely: there may be a million access keys, and none to take over for years.
-        let due = homes_scanned
-            .is_none_or(|(seen, at): (u64, Instant)| seen != state.generation() || at.elapsed() >= interval);
-        if due && all_have_reported(&shared, &state) && take_homes(&shared, &state).await {
-            homes_scanned = Some((state.generation(), Instant::now()));
-        }
+        let interval = scan_interval(&state);
+        failover.settle_keys(&shared, &state, interval).await;
+        failover.inherit_identities(&shared, &state, interval).await;
+    }
+}
+
+/// Returns the time between scans. They never stop, because a region that has returned can report identities
+/// late.
+fn scan_interval(state: &State) -> Duration {
+    if state.losses().any(|loss| loss.is_lost) {
+        SCAN_INTERVAL
+    } else {
+        idle_scan_interval(state)
     }
 }
 
