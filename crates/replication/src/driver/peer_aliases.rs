@@ -22,7 +22,9 @@ const ALIASES_PER_COMMAND: usize = 200;
 
 /// Returns the page of this region's aliases that a heartbeat requests, if any.
 pub(super) fn page(state: &State, request: &pb::GreetRequest) -> Vec<pb::SharedAlias> {
-    (request.aliases_after.iter())
+    request
+        .aliases_after
+        .iter()
         .flat_map(|after| state.shared_aliases(decode(after).map(|(key, alias)| (key.account, alias))))
         .take(ALIASES_PER_PAGE)
         .map(|row| pb::SharedAlias {
@@ -48,21 +50,33 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
                 .partners
                 .update(&peer.name, |partner| partner.aliases_checksum.take())
                 .flatten();
-            // A lost region may have been restored, and know less than this copy does.
-            if reported.is_some_and(|checksum| checksum != state.aliases_checksum(Some(&peer.name)))
-                && shared.region.leads()
-                && state.has_level(PEER_ALIASES_LEVEL)
-                && !state.is_lost(&peer.name)
-                && Box::pin(copy(&shared, &state, peer)).await.is_none()
-            {
+            let differs =
+                reported.is_some_and(|checksum| checksum != state.aliases_checksum(Some(&peer.name)));
+            if !differs || !may_copy(&shared, &state, peer) {
+                continue;
+            }
+            let copied = Box::pin(copy(&shared, &state, peer)).await;
+            if copied.is_none() {
                 tracing::warn!(partner = %peer.name, "failed to copy the partner's aliases; will retry");
             }
         }
     }
 }
 
+fn may_copy(shared: &Shared, state: &State, peer: &PeerRegion) -> bool {
+    // A lost region may have been restored, and know less than this copy does.
+    shared.region.leads() && state.has_level(PEER_ALIASES_LEVEL) && !state.is_lost(&peer.name)
+}
+
 async fn copy(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option<()> {
-    let (mut current, mut after) = (BTreeSet::new(), Some(pb::SharedAlias::default()));
+    let current = fetch(shared, state, peer).await?;
+    store(shared, state, peer, &current).await
+}
+
+/// Fetches the partner's aliases, page by page.
+async fn fetch(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option<BTreeSet<PeerAlias>> {
+    let mut current = BTreeSet::new();
+    let mut after = Some(pb::SharedAlias::default());
     for _ in 0..PAGES_MAX {
         let request = &pb::GreetRequest {
             incarnation: state.region()?.incarnation.0.to_vec(),
@@ -89,8 +103,18 @@ async fn copy(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option<
             break;
         }
     }
+    Some(current)
+}
+
+/// Makes the stored copy equal to `current`: removes the obsolete aliases, then adds the new ones.
+async fn store(
+    shared: &Shared,
+    state: &State,
+    peer: &PeerRegion,
+    current: &BTreeSet<PeerAlias>,
+) -> Option<()> {
     let stored: BTreeSet<PeerAlias> = state.peer_aliases(&peer.name).cloned().collect();
-    for (aliases, removes) in [(&stored - &current, true), (&current - &stored, false)] {
+    for (aliases, removes) in [(&stored - current, true), (current - &stored, false)] {
         for batch in Vec::from_iter(aliases).chunks(ALIASES_PER_COMMAND) {
             let command = Command::CopyPeerAliases(CopyPeerAliases {
                 aliases: batch.to_vec(),
