@@ -231,40 +231,57 @@ impl HeartbeatTask {
                 self.connections.current().is_none() && self.known.since.elapsed() < SILENT_AFTER;
             let is_partner = self.shared.partners.contains(&peer.name);
             let is_urgent = published != last_published || is_searching || is_partner;
-            if leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following) {
-                (last, last_published) = (Some(Instant::now()), published);
-                let sent_at = (self.shared.clock)();
-                let response = self.send_heartbeat(&peer, &own).await;
-                if let Ok(Some(response)) = &response
-                    && leads
-                    && !response.replaced_by.is_empty()
-                {
-                    let (region, clock) = (self.shared.region.as_ref(), &self.shared.clock);
-                    for witness in replacement_reporters(&state, &peer.name, &response.replaced_by) {
-                        record_rollback_report(region, clock, &state, &witness).await;
-                    }
-                }
-                let received = response.as_ref().ok().cloned().flatten();
-                self.record_outcome(&own, &peer, response, leads).await;
-                if let Some(response) = received.filter(|_| self.known.problem.is_none()) {
-                    if is_partner {
-                        partners::follow(&self.shared, &peer, &response, leads).await;
-                        self.disables_after = partners::next_cursor(&response);
-                    }
-                    if leads && state.shares_with(&peer) {
-                        record_coverage(&self.shared, &peer, &response, sent_at).await;
-                    }
-                }
-                let superseded = self.shared.partners.superseded(&peer.name);
-                self.log_position
-                    .save_superseded(self.shared.region.as_ref(), &peer, superseded)
-                    .await;
+            let is_due = leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following);
+            if is_due {
+                last = Some(Instant::now());
+                last_published = published;
+                self.exchange(&state, &own, &peer, leads, is_partner).await;
             }
             tokio::time::sleep(leading).await;
         }
         self.shared.heartbeats.forget(&self.region);
         // Reset the gauge, which would otherwise keep reporting the unpaired region as unreachable.
         PeerMetrics::of(&self.region).heartbeat(Duration::ZERO, None);
+    }
+
+    /// Sends one heartbeat and acts on the response.
+    async fn exchange(
+        &mut self,
+        state: &State,
+        own: &Region,
+        peer: &PeerRegion,
+        leads: bool,
+        is_partner: bool,
+    ) {
+        let sent_at = (self.shared.clock)();
+        let response = self.send_heartbeat(peer, own).await;
+        if let Ok(Some(response)) = &response
+            && leads
+            && !response.replaced_by.is_empty()
+        {
+            let region = self.shared.region.as_ref();
+            let clock = &self.shared.clock;
+            for witness in replacement_reporters(state, &peer.name, &response.replaced_by) {
+                record_rollback_report(region, clock, state, &witness).await;
+            }
+        }
+        let received = response.as_ref().ok().cloned().flatten();
+        self.record_outcome(own, peer, response, leads).await;
+        if let Some(response) = received
+            && self.known.problem.is_none()
+        {
+            if is_partner {
+                partners::follow(&self.shared, peer, &response, leads).await;
+                self.disables_after = partners::next_cursor(&response);
+            }
+            if leads && state.shares_with(peer) {
+                record_coverage(&self.shared, peer, &response, sent_at).await;
+            }
+        }
+        let superseded = self.shared.partners.superseded(&peer.name);
+        self.log_position
+            .save_superseded(self.shared.region.as_ref(), peer, superseded)
+            .await;
     }
 
     /// Sends one heartbeat. Returns `None` if the region's version predates heartbeats.
@@ -308,52 +325,19 @@ impl HeartbeatTask {
     ) {
         let now = (self.shared.clock)();
         let had_problem = self.known.problem.is_some();
-        if self.incarnation.replace(peer.incarnation) != Some(peer.incarnation) {
+        let previous_incarnation = self.incarnation.replace(peer.incarnation);
+        if previous_incarnation != Some(peer.incarnation) {
             self.known.response = None;
         }
         match response {
-            Ok(response) => {
-                let silent_s = self.known.since.elapsed().as_secs();
-                self.known.since = Instant::now();
-                self.known.last_response_at = Some(now);
-                let problem = response
-                    .as_ref()
-                    .and_then(|response| problem_with(response, own, peer));
-                let rollback = match response.as_ref().filter(|_| problem.is_none()) {
-                    Some(response) => self
-                        .log_position
-                        .validate_and_update(self.shared.region.as_ref(), peer, response)
-                        .await
-                        .err(),
-                    None => None,
-                };
-                self.known.rolled_back_incarnation = rollback.as_ref().map(|_| peer.incarnation);
-                self.known.problem = problem.or(rollback);
-                if let (Some(witness), Some(response)) = (&self.shared.witness, &response)
-                    && !response.trail_heads.is_empty()
-                {
-                    witness.record_trail_heads(&peer.name, &response.trail_heads);
-                }
-                if self.known.problem.is_none() {
-                    self.known.response = response.map(|response| decode_response(&response, now));
-                }
-                if std::mem::take(&mut self.known.silent) {
-                    tracing::info!(peer = %self.region, silent_s, "the peer region is reachable again");
-                }
-            }
-            Err(error) => {
-                let silent_for = self.known.since.elapsed();
-                if leads && !self.known.silent && silent_for >= SILENT_AFTER {
-                    self.known.silent = true;
-                    tracing::warn!(peer = %self.region, %error, "the peer region is unreachable");
-                }
-                self.known.problem = Some(error.to_string());
-            }
+            Ok(response) => self.record_response(own, peer, response, now).await,
+            Err(error) => self.record_failure(&error, leads),
         }
-        let connection = self
-            .connections
-            .current()
-            .filter(|_| self.known.problem.is_none());
+        let connection = if self.known.problem.is_none() {
+            self.connections.current()
+        } else {
+            None
+        };
         self.known.client = connection.map(|connection| connection.client.clone());
         self.known.endpoint = connection.map(|connection| connection.endpoint.clone());
         let offset_ms = self.known.response.map(|response| response.clock_offset_ms);
@@ -364,6 +348,53 @@ impl HeartbeatTask {
         if has_recovered {
             self.shared.wake(&self.region);
         }
+    }
+
+    /// Records that the peer is reachable. Keeps its response only if that shows no problem, such as a rollback.
+    async fn record_response(
+        &mut self,
+        own: &Region,
+        peer: &PeerRegion,
+        response: Option<pb::GreetResponse>,
+        now: Timestamp,
+    ) {
+        let silent_s = self.known.since.elapsed().as_secs();
+        self.known.since = Instant::now();
+        self.known.last_response_at = Some(now);
+        let problem = response
+            .as_ref()
+            .and_then(|response| problem_with(response, own, peer));
+        let rollback = match &response {
+            Some(response) if problem.is_none() => self
+                .log_position
+                .validate_and_update(self.shared.region.as_ref(), peer, response)
+                .await
+                .err(),
+            _ => None,
+        };
+        self.known.rolled_back_incarnation = rollback.as_ref().map(|_| peer.incarnation);
+        self.known.problem = problem.or(rollback);
+        if let (Some(witness), Some(response)) = (&self.shared.witness, &response)
+            && !response.trail_heads.is_empty()
+        {
+            witness.record_trail_heads(&peer.name, &response.trail_heads);
+        }
+        if self.known.problem.is_none() {
+            self.known.response = response.map(|response| decode_response(&response, now));
+        }
+        if self.known.silent {
+            self.known.silent = false;
+            tracing::info!(peer = %self.region, silent_s, "the peer region is reachable again");
+        }
+    }
+
+    fn record_failure(&mut self, error: &ReplicationError, leads: bool) {
+        let silent_for = self.known.since.elapsed();
+        if leads && !self.known.silent && silent_for >= SILENT_AFTER {
+            self.known.silent = true;
+            tracing::warn!(peer = %self.region, %error, "the peer region is unreachable");
+        }
+        self.known.problem = Some(error.to_string());
     }
 }
 

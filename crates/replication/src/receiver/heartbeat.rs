@@ -57,25 +57,20 @@ impl Receiver {
             ),
             _ => None,
         };
+        let reports_coverage =
+            state.has_level(KMIP_QUORUM_LEVEL) && message.kmip_search.is_none() && state.shares_with(&peer);
+        let kmip_coverage = if reports_coverage {
+            encode_own(&region, Some(state.kmip_coverage(index_before)), None)
+        } else {
+            Vec::new()
+        };
         Ok(pb::GreetResponse {
             kmip_matches,
-            revocation_lists: (state.revocation_lists())
-                .filter(|list| {
-                    message
-                        .known_revocation_lists
-                        .as_ref()
-                        .is_some_and(|ids| !ids.as_chunks().0.contains(&list.id))
-                })
-                .map(|list| list.der.to_vec())
-                .collect(),
-            kmip_coverage: match state.has_level(KMIP_QUORUM_LEVEL)
-                && message.kmip_search.is_none()
-                && state.shares_with(&peer)
-            {
-                true => encode_own(&region, Some(state.kmip_coverage(index_before)), None),
-                false => Vec::new(),
-            },
-            revocations: (self.driver.as_ref())
+            revocation_lists: missing_revocation_lists(&state, message),
+            kmip_coverage,
+            revocations: self
+                .driver
+                .as_ref()
                 .and_then(|driver| driver.revocations_for(&state, &peer.name, message)),
             known_keys: message
                 .keys_to_adopt
@@ -95,9 +90,10 @@ impl Receiver {
             feature_level: region.feature_level,
             log_index: position.log_index,
             unix_ms: (self.clock)().0,
-            settled_resolution: match state.has_settled() {
-                true => state.generation(),
-                false => 0,
+            settled_resolution: if state.has_settled() {
+                state.generation()
+            } else {
+                0
             },
             newest_resolution: state.newest_resolution().map_or(0, |newest| newest.number),
             newest_digest: state
@@ -136,4 +132,16 @@ impl Receiver {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns the revocation lists that the caller lacks, or none if its heartbeat does not say which it has.
+fn missing_revocation_lists(state: &State, heartbeat: &pb::GreetRequest) -> Vec<Vec<u8>> {
+    let Some(known_ids) = &heartbeat.known_revocation_lists else {
+        return Vec::new();
+    };
+    state
+        .revocation_lists()
+        .filter(|list| !known_ids.as_chunks().0.contains(&list.id))
+        .map(|list| list.der.to_vec())
+        .collect()
 }
