@@ -133,8 +133,10 @@ impl Handle {
         let mut calls = JoinSet::new();
         let is_up = |member: &&CouncilMember| !newest.motion.leaves_out(&member.region);
         for member in newest.motion.members.iter().filter(is_up) {
-            let (shared, member) = (Arc::clone(&self.shared), member.clone());
-            let (state, newest) = (Arc::clone(&state), Arc::clone(newest));
+            let shared = Arc::clone(&self.shared);
+            let member = member.clone();
+            let state = Arc::clone(&state);
+            let newest = Arc::clone(newest);
             calls.spawn(async move { send_resolution(&shared, &state, &member, &newest).await });
         }
         calls.join_all().await;
@@ -210,16 +212,13 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
             );
             CouncilError::Refused(text)
         };
-        let response = match member.region == region.name {
-            true => {
-                let signed = consent(state, shared.key_ring.as_ref(), number, motion);
-                signed.map_err(|status| refused(status.message()))
-            }
-            false => {
-                let response = call(shared, state, member, question).await;
-                response.map_err(|error| refused(&error.to_string()))
-            }
-        }?;
+        let response = if member.region == region.name {
+            let signed = consent(state, shared.key_ring.as_ref(), number, motion);
+            signed.map_err(|status| refused(status.message()))?
+        } else {
+            let response = call(shared, state, member, question).await;
+            response.map_err(|error| refused(&error.to_string()))?
+        };
         if !response.refusal.is_empty() {
             return Err(refused(&response.refusal));
         }
@@ -258,20 +257,25 @@ async fn run_ballot(
         };
         // Query this region first. Its log then prevents two of its leaders from proposing different values
         // in one ballot.
-        let recipients = match missing.contains(&region.name) {
-            true => vec![region.name.clone()],
-            false => missing,
+        let recipients = if missing.contains(&region.name) {
+            vec![region.name.clone()]
+        } else {
+            missing
         };
         let mut calls = JoinSet::new();
         for region in recipients {
-            let (shared, state, proposer) = (Arc::clone(shared), Arc::clone(state), proposer.clone());
+            let shared = Arc::clone(shared);
+            let state = Arc::clone(state);
+            let proposer = proposer.clone();
             calls.spawn(async move {
                 let response =
                     request_promise_or_vote(&shared, &state, &region, &proposer, votes, deadline).await;
                 (region, response)
             });
         }
-        let (mut problems, mut preempted, mut progressed) = (Vec::new(), None, false);
+        let mut problems = Vec::new();
+        let mut preempted = None;
+        let mut progressed = false;
         while let Some(Ok((from, response))) = calls.join_next().await {
             match response {
                 Ok((BallotResponse::Outbid(ballot), _)) => {
@@ -285,7 +289,8 @@ async fn run_ballot(
                     problems.push(format!("{from}: it is behind, at resolution {newest}"));
                 }
                 Ok((response, signature)) => {
-                    if proposer.record_response(&from, &response) {
+                    let is_counted = proposer.record_response(&from, &response);
+                    if is_counted {
                         progressed = true;
                         signatures.extend(signature.map(|signature| (from, signature)));
                     }
@@ -368,7 +373,8 @@ async fn request_from_own_region(
     votes: bool,
     deadline: Instant,
 ) -> Result<(BallotResponse, Vec<u8>), String> {
-    let (number, ballot) = (proposer.number(), proposer.ballot().clone());
+    let number = proposer.number();
+    let ballot = proposer.ballot().clone();
     let to_text = |error: CouncilError| error.to_string();
     if !votes {
         let command = Command::PledgeBallot(PledgeBallot { number, ballot });
@@ -396,14 +402,16 @@ async fn request_from_peer(
     proposer: &Proposer,
     votes: bool,
 ) -> Result<(BallotResponse, Vec<u8>), String> {
-    let (number, round) = (proposer.number(), proposer.ballot().round);
-    let question = match votes {
-        true => Question::Accept(Accept {
+    let number = proposer.number();
+    let round = proposer.ballot().round;
+    let question = if votes {
+        Question::Accept(Accept {
             number,
             round,
             motion: encode_motion(proposer.motion()),
-        }),
-        false => Question::Prepare(Prepare { number, round }),
+        })
+    } else {
+        Question::Prepare(Prepare { number, round })
     };
     let response = call(shared, state, member, question)
         .await
@@ -424,10 +432,12 @@ pub(crate) async fn call(
     question: Question,
 ) -> Result<pb::CouncilResponse, ReplicationError> {
     let not_paired = "the incarnation of the region that is a council member is not paired with this region";
-    let peer = state.peer(&member.region).filter(|_| is_known_as(state, member));
-    let (Some(peer), Some(own)) = (peer, state.region()) else {
+    let (Some(peer), Some(own)) = (state.peer(&member.region), state.region()) else {
         return Err(ReplicationError::Dial(not_paired.to_owned()));
     };
+    if !is_known_as(state, member) {
+        return Err(ReplicationError::Dial(not_paired.to_owned()));
+    }
     let route = Route {
         cluster: own.cluster.clone(),
         from: incarnation_of_region(own),
@@ -496,9 +506,22 @@ fn newest(state: &State) -> u64 {
     state.newest_resolution().map_or(0, |newest| newest.number)
 }
 
-/// Fetches, verifies and adopts one page of resolutions. A region without any keeps fetching until it finds
-/// one with its own signature, and adopts nothing otherwise.
+/// Fetches, verifies and adopts one page of resolutions.
 async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), String> {
+    let chain = fetch_trusted(shared, state, from).await?;
+    for resolution in chain {
+        let deadline = Instant::now() + shared.limits.region_timeout;
+        let command = Command::AdoptResolution(Box::new(resolution));
+        propose(shared, command, deadline)
+            .await
+            .map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Fetches and verifies the next page of resolutions. A region without any keeps fetching until it finds one
+/// with its own signature, and gets an empty list otherwise.
+async fn fetch_trusted(shared: &Shared, state: &State, from: &RegionName) -> Result<Vec<Resolution>, String> {
     let region = state.region().ok_or("the region is not bootstrapped")?;
     let peer = pinned_member(state, from)?;
     let mut before = state.council().to_vec();
@@ -537,14 +560,7 @@ async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), 
         }
     }
     if !concerned {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    for resolution in chain {
-        let deadline = Instant::now() + shared.limits.region_timeout;
-        let command = Command::AdoptResolution(Box::new(resolution));
-        propose(shared, command, deadline)
-            .await
-            .map_err(|error| error.to_string())?;
-    }
-    Ok(())
+    Ok(chain)
 }

@@ -69,16 +69,24 @@ impl Receiver {
             }
             None => return Err(Status::invalid_argument("the council request is empty")),
         };
+        self.commit_promise_or_vote(&state, command, deadline).await
+    }
+
+    /// Commits a promise or a vote to this region's log. Signs a vote only if the state machine has cast it.
+    async fn commit_promise_or_vote(
+        &self,
+        state: &State,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<pb::CouncilResponse, Status> {
         let proposal = Proposal::internal((self.clock)(), command.clone());
         let applied = self.region.propose(proposal, deadline).await;
-        match applied
-            .map_err(|error| Status::unavailable(error.to_string()))?
-            .reply
-        {
+        let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;
+        match applied.reply {
             Ok(Reply::Council(response)) => {
                 let signature = match (&response, &command) {
                     (BallotResponse::Voted, Command::VoteForMotion(vote)) => {
-                        sign_vote(&state, self.key_ring.as_ref(), vote)?.to_vec()
+                        sign_vote(state, self.key_ring.as_ref(), vote)?.to_vec()
                     }
                     _ => Vec::new(),
                 };
