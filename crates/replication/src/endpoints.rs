@@ -103,7 +103,8 @@ pub(crate) async fn store(
     list: PublishedEndpoints,
     deadline: Instant,
 ) -> Result<(), ReplicationError> {
-    let (of, endpoints) = (list.region.clone(), list.distinct().join(", "));
+    let of = list.region.clone();
+    let endpoints = list.distinct().join(", ");
     let proposal = Proposal::internal(clock(), Command::PutEndpoints(Box::new(list)));
     let reply = region.propose(proposal, deadline).await?.reply;
     reply.map_err(|refusal| ReplicationError::Region(refusal.to_string()))?;
@@ -113,7 +114,10 @@ pub(crate) async fn store(
 
 /// Returns this region's signed list for a heartbeat, or `None` if it has none or cannot sign.
 pub(crate) fn signed_own(state: &State, key_ring: &dyn KeyRing) -> Option<pb::SignedEndpoints> {
-    let own = state.region().filter(|_| may_publish(state))?;
+    let own = state.region()?;
+    if !may_publish(state) {
+        return None;
+    }
     let list = state.published_endpoints(&own.name)?;
     let signature = key_ring.signing_key(own).ok()?.sign(&fields(&own.cluster, list));
     Some(pb::SignedEndpoints {
@@ -154,12 +158,14 @@ pub(crate) fn newer_of_peer(
     }
     let key = RegionVerifyingKey::from_bytes(peer.signing_public);
     let signature = signed.signature.as_slice().try_into().map(Signature);
-    match signature.is_ok_and(|signature| key.verify(&fields(&own.cluster, &list), &signature).is_ok()) {
-        true => Ok(Some(list)),
-        false => Err(ReplicationError::Endpoints(
+    let is_signed =
+        signature.is_ok_and(|signature| key.verify(&fields(&own.cluster, &list), &signature).is_ok());
+    if !is_signed {
+        return Err(ReplicationError::Endpoints(
             "the pinned signing key did not sign the list",
-        )),
+        ));
     }
+    Ok(Some(list))
 }
 
 fn fields(cluster: &str, list: &PublishedEndpoints) -> Fields {

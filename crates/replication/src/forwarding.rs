@@ -69,7 +69,11 @@ impl Handle {
         };
         let mut endpoints = shared.endpoints_of(peer);
         // An open connection may have broken unnoticed, so only a repeatable request uses it.
-        let mut open = clients().get(region).filter(|_| repeatable).cloned();
+        let mut open = if repeatable {
+            clients().get(region).cloned()
+        } else {
+            None
+        };
         open = open.filter(|(pinned, endpoint, _)| pinned == peer && endpoints.first() == Some(endpoint));
         endpoints.extend(open.iter().map(|(_, endpoint, _)| endpoint.clone()));
         for endpoint in endpoints {
@@ -84,20 +88,14 @@ impl Handle {
                     continue;
                 }
             };
-            let left = deadline.saturating_duration_since(tokio::time::Instant::now());
-            // Leave time for another endpoint if this one hangs.
-            let left = if repeatable {
-                left.min(RESPONSE_TIMEOUT / 2)
-            } else {
-                left
-            };
+            let timeout = attempt_timeout(deadline, repeatable);
             let mut was_sent = true;
             let call = async {
                 let outcome = client.hand_on(request.clone()).await;
                 was_sent = !outcome.as_ref().is_err_and(failed_to_connect);
                 outcome
             };
-            match call_with_timeout(left, call).await {
+            match call_with_timeout(timeout, call).await {
                 Ok(response) => {
                     clients().insert(region.clone(), (Arc::clone(peer), endpoint, client));
                     return Ok(response);
@@ -105,11 +103,23 @@ impl Handle {
                 Err(error) => last = error,
             }
             clients().remove(region);
-            if (was_sent && !repeatable) || tokio::time::Instant::now() >= deadline {
+            let may_retry = repeatable || !was_sent;
+            if !may_retry || tokio::time::Instant::now() >= deadline {
                 break;
             }
         }
         Err(last)
+    }
+}
+
+/// Returns the time limit for the call to one endpoint.
+fn attempt_timeout(deadline: tokio::time::Instant, repeatable: bool) -> Duration {
+    let left = deadline.saturating_duration_since(tokio::time::Instant::now());
+    // Leave time for another endpoint if this one hangs.
+    if repeatable {
+        left.min(RESPONSE_TIMEOUT / 2)
+    } else {
+        left
     }
 }
 

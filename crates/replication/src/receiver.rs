@@ -188,10 +188,10 @@ struct Admitted {
 impl Admitted {
     /// Refuses a request that concerns keys or identities if either region is a witness.
     fn between_sites(self) -> Result<Self, Status> {
-        match self.state.shares_with(&self.peer) {
-            true => Ok(self),
-            false => Err(Status::permission_denied("a witness only votes")),
+        if !self.state.shares_with(&self.peer) {
+            return Err(Status::permission_denied("a witness only votes"));
         }
+        Ok(self)
     }
 }
 
@@ -268,10 +268,12 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::HandOnRequest>,
     ) -> Result<Response<pb::HandOnResponse>, Status> {
-        let _permit = acquire_permit(match request.get_ref().has_plaintext {
-            true => &self.frequent_permits,
-            false => &self.forwarded_permits,
-        })?;
+        let permits = if request.get_ref().has_plaintext {
+            &self.frequent_permits
+        } else {
+            &self.forwarded_permits
+        };
+        let _permit = acquire_permit(permits)?;
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())

@@ -133,7 +133,8 @@ impl Reseal for HpkeReseal<'_> {
         material: &Material,
     ) -> Result<Arc<[u8]>, ResealError> {
         let signing_key = self.key_ring.signing_key(region).map_err(from_key_ring)?;
-        let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
+        let source = incarnation_of_region(region);
+        let destination = incarnation_of_peer(peer);
         let place = shipment_place(region, &source, &destination, binding);
         let recipient = self.recipient(peer)?;
         let rng = &mut UnwrapErr(SysRng);
@@ -158,7 +159,8 @@ impl Reseal for HpkeReseal<'_> {
         sealed: &Arc<[u8]>,
     ) -> Result<WrappedMaterial, ResealError> {
         let recipient = self.own_key_pair(region, sealed)?;
-        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
+        let source = incarnation_of_peer(peer);
+        let destination = incarnation_of_region(region);
         let signer = RegionVerifyingKey::from_bytes(peer.signing_public);
         let place = shipment_place(region, &source, &destination, binding);
         let wrapping_key = self.wrapping_key(region, region.wrapping_key)?;
@@ -184,7 +186,8 @@ impl Reseal for HpkeReseal<'_> {
         secret: &WrappedMaterial,
     ) -> Result<Arc<[u8]>, ResealError> {
         let signing_key = self.key_ring.signing_key(region).map_err(from_key_ring)?;
-        let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
+        let source = incarnation_of_region(region);
+        let destination = incarnation_of_peer(peer);
         let place = secret_shipment_place(region, &source, &destination, binding);
         let recipient = self.recipient(peer)?;
         let opened = self
@@ -204,7 +207,8 @@ impl Reseal for HpkeReseal<'_> {
         sealed: &Arc<[u8]>,
     ) -> Result<WrappedMaterial, ResealError> {
         let recipient = self.own_key_pair(region, sealed)?;
-        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
+        let source = incarnation_of_peer(peer);
+        let destination = incarnation_of_region(region);
         let signer = RegionVerifyingKey::from_bytes(peer.signing_public);
         let place = secret_shipment_place(region, &source, &destination, binding);
         let wrapping_key = self.wrapping_key(region, region.wrapping_key)?;
@@ -238,10 +242,8 @@ impl Reseal for HpkeReseal<'_> {
             region: region.clone(),
             incarnation,
         };
-        let (holder, verifier) = (
-            region_incarnation(context.holder),
-            region_incarnation(context.verifier),
-        );
+        let holder = region_incarnation(context.holder);
+        let verifier = region_incarnation(context.verifier);
         Ok(possession(
             &commitment,
             &region.cluster,

@@ -104,14 +104,13 @@ fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attem
     let Some(response) = response.filter(|response| response.feature_level >= PEER_BLOCKS_LEVEL) else {
         return false;
     };
-    last.is_none_or(|last| match last.succeeded {
-        true => {
-            response.has_former_blocks
-                || last.at.elapsed() >= COMPARE_INTERVAL
-                || !state.blocks().eq(&last.blocks)
-        }
-        false => last.at.elapsed() >= RETRY_INTERVAL,
-    })
+    let Some(last) = last else {
+        return true;
+    };
+    if !last.succeeded {
+        return last.at.elapsed() >= RETRY_INTERVAL;
+    }
+    response.has_former_blocks || last.at.elapsed() >= COMPARE_INTERVAL || !state.blocks().eq(&last.blocks)
 }
 
 /// Synchronizes with these peers in parallel, and reports for each whether that succeeded.
@@ -161,7 +160,9 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
             break;
         }
         let position = LogPosition::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
-        (request.position, request.store, request.discard) = (Some(position), store, discard);
+        request.position = Some(position);
+        request.store = store;
+        request.discard = discard;
         held = call_with_timeout(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
     }
     Err(ReplicationError::InvalidResponse(
@@ -173,17 +174,16 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
 /// because its list is then out of date.
 fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationError> {
     let state = shared.region.state();
-    let own = state
-        .region()
-        .filter(|_| state.fence_reason() != Some(FenceReason::NewIncarnation));
+    let out_of_date = || ReplicationError::Region("its state is out of date".to_owned());
+    if state.fence_reason() == Some(FenceReason::NewIncarnation) {
+        return Err(out_of_date());
+    }
     let stored = state.key_hierarchy().map(|row| &row.mac_keys);
     let row = match stored {
         Some(stored) => state.wrapping_key(stored.wrapping_key),
         None => state.wrapping_keys().next(),
     };
-    let Some((own, row)) = own.zip(row) else {
-        return Err(ReplicationError::Region("its state is out of date".to_owned()));
-    };
+    let (own, row) = state.region().zip(row).ok_or_else(out_of_date)?;
     let wrapping_key = shared.key_ring.wrapping_key(own, row);
     let wrapping_key = wrapping_key.map_err(|error| ReplicationError::KeyRing(error.0))?;
     let key = match stored {
@@ -265,7 +265,8 @@ fn difference(
     for block in state.blocks() {
         let row = encode_block(block);
         let tag = key.tag(owner, &row).to_vec();
-        if !surplus.remove(&tag) {
+        let is_held = surplus.remove(&tag);
+        if !is_held {
             let incarnation = owner.incarnation.0.to_vec();
             store.push(pb::BlockCopy {
                 incarnation,

@@ -31,20 +31,27 @@ pub(super) async fn examine(
     response: &pb::GreetResponse,
 ) -> Result<(), String> {
     let state = shared.region.state();
-    let Some(newest) = state.newest_resolution().filter(|_| state.is_council_member()) else {
+    let Some(newest) = state.newest_resolution() else {
         return Ok(());
     };
+    if !state.is_council_member() {
+        return Ok(());
+    }
     let digests = Some((newest.digest, response.newest_digest.clone()));
-    if shared
+    let is_compared = shared
         .partners
-        .update(&peer.name, |partner| partner.compared == digests)
-        == Some(true)
-    {
+        .update(&peer.name, |partner| partner.compared == digests);
+    if is_compared == Some(true) {
         return Ok(());
     }
     let held = state.resolution(response.newest_resolution);
-    let is_superseded = held.is_none_or(|held| response.newest_digest != held.digest)
-        && supersedes(&state, &peer.name, &chain_of(shared, &state, &peer.name).await?);
+    let is_on_own_chain = held.is_some_and(|held| response.newest_digest == held.digest);
+    let is_superseded = if is_on_own_chain {
+        false
+    } else {
+        let chain = chain_of(shared, &state, &peer.name).await?;
+        supersedes(&state, &peer.name, &chain)
+    };
     if is_superseded {
         tracing::warn!(partner = %peer.name, "the partner has broken the glass: /readyz/keys fails until a settlement");
     }

@@ -121,7 +121,8 @@ async fn wait_for_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> b
 async fn wait_for_peer(shared: &Arc<Shared>, peer: &Arc<PeerRegion>) -> bool {
     let mut polls = JoinSet::new();
     for endpoint in shared.endpoints_of(peer) {
-        let (shared, peer) = (Arc::clone(shared), Arc::clone(peer));
+        let shared = Arc::clone(shared);
+        let peer = Arc::clone(peer);
         polls.spawn(async move { poll_endpoint(&shared, &peer, &endpoint).await });
     }
     while let Some(polled) = polls.join_next().await {
@@ -146,10 +147,10 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
     while !is_partner || responded_at.elapsed() < CATCH_UP_MAX {
         // This region's reports make the partner queue records, so they must be finished before it counts those.
         let before = shared.region.state();
-        match timeout(shared.limits.heartbeat_timeout, client.greet(request.clone()))
+        let reply = timeout(shared.limits.heartbeat_timeout, client.greet(request.clone()))
             .await
-            .ok()?
-        {
+            .ok()?;
+        match reply {
             // Regions ship nothing to an incarnation that they have not pinned.
             Ok(response) if problem_with(response.get_ref(), &own, peer).is_some() => return None,
             Ok(response) if !is_partner => {
@@ -160,12 +161,13 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
             Ok(response) => {
                 responded_at = Instant::now();
                 let response = response.get_ref();
-                if partners::follow(shared, peer, response, true).await {
+                let is_current = partners::follow(shared, peer, response, true).await;
+                if is_current {
                     request.disables_after = partners::next_cursor(response);
-                    if request.disables_after.is_none()
+                    let has_caught_up = request.disables_after.is_none()
                         && !is_behind(&before, response)
-                        && !before.awaits_successor(&peer.name)
-                    {
+                        && !before.awaits_successor(&peer.name);
+                    if has_caught_up {
                         return Some(());
                     }
                 }

@@ -121,7 +121,8 @@ impl Handle {
         reservation: &KmipReservation,
     ) -> Result<Vec<RegionName>, String> {
         regions.sort_by_cached_key(|region| (!self.may_reach(region), region.clone()));
-        let (mut rivals, mut silent) = (BTreeSet::new(), Vec::new());
+        let mut rivals = BTreeSet::new();
+        let mut silent = Vec::new();
         for (index, region) in regions.iter().enumerate() {
             let left = regions.len() - index;
             if !(1..=left).contains(&needed) {

@@ -77,7 +77,8 @@ impl Handle {
             ..search_in(scope, payload)
         };
         let (replies, _) = self.search_regions(&regions, &[], scope, search).await?;
-        (scope.state)
+        scope
+            .state
             .merge_kmip_matches(scope.account, &mut located.matches, &replies, located.count)
             .map_err(|KmipGap(region)| only_in(&region))
     }
@@ -132,7 +133,8 @@ impl Handle {
         let Row::Key(key) = decode_row(&fetched.row).ok()? else {
             return None;
         };
-        let (state, binding) = (scope.state, binding_of(&key)?);
+        let state = scope.state;
+        let binding = binding_of(&key)?;
         if state.key(&key.name).is_some_and(|held| {
             !state.is_kmip_object_pending(held) || held.current_material != key.current_material
         }) {
@@ -168,24 +170,25 @@ impl Handle {
         scope: Scope<'_>,
         search: pb::KmipSearch,
     ) -> Result<Replies, Failure> {
-        let (state, name) = (scope.state, scope.qualified_name());
+        let state = scope.state;
+        let name = scope.qualified_name();
         let own = own_region(state)?;
         let _turn = self.shared.kmip_searches.acquire().await;
-        let (mut searches, mut silent) = (JoinSet::new(), Vec::new());
+        let mut searches = JoinSet::new();
+        let mut silent = Vec::new();
         for peer in state
             .sites()
             .filter(|peer| regions.contains(&peer.name) || required.contains(&peer.name))
         {
             silent.push((&peer.name, UNREACHABLE));
-            let (shared, own, peer, search) = (
-                Arc::clone(&self.shared),
-                Arc::clone(own),
-                Arc::clone(peer),
-                search.clone(),
-            );
+            let shared = Arc::clone(&self.shared);
+            let own = Arc::clone(own);
+            let peer = Arc::clone(peer);
+            let search = search.clone();
             searches.spawn(async move { (search_peer(&shared, &own, &peer, search).await, peer) });
         }
-        let (mut replies, optional_until) = (Replies::default(), Instant::now() + OPTIONAL_WAIT_MAX);
+        let mut replies = Replies::default();
+        let optional_until = Instant::now() + OPTIONAL_WAIT_MAX;
         loop {
             let needed = silent.iter().find(|(region, _)| {
                 required.contains(region) || !state.can_search_without(region, &name, &replies.0)
@@ -210,10 +213,11 @@ impl Handle {
                     replies.extend([reply]);
                 }
                 (Err(obstacle), peer) => {
-                    silent
-                        .iter_mut()
-                        .filter(|(region, _)| **region == peer.name)
-                        .for_each(|entry| entry.1 = obstacle);
+                    for (region, known_obstacle) in &mut silent {
+                        if **region == peer.name {
+                            *known_obstacle = obstacle;
+                        }
+                    }
                 }
             }
         }
@@ -316,10 +320,8 @@ pub(super) async fn record_coverage(
         sent_at,
         has_shipped_all: response.pending_records == Some(0),
     });
-    let (state, deadline) = (
-        shared.region.state(),
-        Instant::now() + shared.limits.heartbeat_timeout,
-    );
+    let state = shared.region.state();
+    let deadline = Instant::now() + shared.limits.heartbeat_timeout;
     if state.has_level(KMIP_QUORUM_LEVEL)
         && state.needs_kmip_coverage(&command)
         && let Err(error) = propose(shared, Command::RecordKmipCoverage(command), deadline).await

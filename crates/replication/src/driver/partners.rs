@@ -236,12 +236,20 @@ pub(super) async fn follow(
         is_current &= !state.has_level(PEER_BLOCKS_LEVEL)
             || state.has_copies_of_blocks(peer, revocations.blocks_checksum);
         let latest = (shared.clock)().plus_days(DISABLE_AHEAD_DAYS_MAX);
-        let missing: Vec<DisableLinkedKey> = (revocations.disables.iter())
+        let missing: Vec<DisableLinkedKey> = revocations
+            .disables
+            .iter()
             .filter_map(decode_disable)
             .filter(|command| command.reported.iter().all(|disable| disable.at <= latest))
             .filter(|command| state.lacks_disable(&peer.name, &command.key, &command.reported))
             .collect();
-        is_current &= missing.is_empty() || (proposes && disable(shared, &peer.name, missing).await);
+        if !missing.is_empty() {
+            if proposes {
+                is_current &= disable(shared, &peer.name, missing).await;
+            } else {
+                is_current = false;
+            }
+        }
     }
     let has_made_up = is_current
         && shared.partners.update(&peer.name, |partner| partner.is_unchecked) == Some(true)
@@ -277,7 +285,8 @@ fn decode_disable(pending: &pb::PendingDisable) -> Option<DisableLinkedKey> {
 /// Returns whether all keys were disabled.
 async fn disable(shared: &Shared, partner: &RegionName, commands: Vec<DisableLinkedKey>) -> bool {
     for command in commands {
-        let (key, command) = (command.key, Command::DisableLinkedKey(command));
+        let key = command.key;
+        let command = Command::DisableLinkedKey(command);
         if let Err(error) = propose(shared, command, Instant::now() + shared.limits.region_timeout).await {
             tracing::warn!(%partner, %key, %error, "failed to disable a linked key that the partner has disabled");
             return false;

@@ -100,7 +100,8 @@ impl PeerTask {
     /// records that it missed.
     fn resume_if_recovered(&mut self) {
         let recoveries = self.shared.heartbeats.recoveries_of(&self.region);
-        if std::mem::replace(&mut self.recoveries, recoveries) != recoveries {
+        let previous = std::mem::replace(&mut self.recoveries, recoveries);
+        if previous != recoveries {
             self.back_off.reset();
             self.not_before = Instant::now();
         }
@@ -131,9 +132,10 @@ impl PeerTask {
             if keys.is_empty() {
                 return;
             }
-            let connected = match self.shared.heartbeats.is_rolled_back(peer) {
-                true => Err(ReplicationError::RolledBack),
-                false => self.connections.connect(peer, &self.shared),
+            let connected = if self.shared.heartbeats.is_rolled_back(peer) {
+                Err(ReplicationError::RolledBack)
+            } else {
+                self.connections.connect(peer, &self.shared)
             };
             let (client, number) = match connected {
                 Ok(connection) => (connection.client.clone(), connection.number),
@@ -234,7 +236,8 @@ impl PeerTask {
             return;
         }
         self.counted_at = Some(now);
-        let (mut rows, mut oldest) = (0_u64, None::<Timestamp>);
+        let mut rows = 0_u64;
+        let mut oldest = None::<Timestamp>;
         for row in state.outbox_of(&self.region, None) {
             rows += 1;
             oldest = Some(oldest.map_or(row.since, |oldest| oldest.min(row.since)));

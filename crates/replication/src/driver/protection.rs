@@ -16,15 +16,14 @@ const BACKLOG_RECORDS_MAX: usize = 500;
 const BACKLOG_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) async fn maintain(shared: Arc<Shared>) {
-    let (mut settled, mut scanned_at) = (None, Instant::now());
+    let mut settled = None;
+    let mut scanned_at = Instant::now();
     loop {
         sleep(shared.limits.poll_interval).await;
         let state = shared.region.state();
         let accounts: Vec<_> = state.protected_accounts().cloned().collect();
-        if !shared.region.leads()
-            || state.check_fence().is_err()
-            || (accounts.is_empty() && state.generation() == 0)
-        {
+        let is_unused = accounts.is_empty() && state.generation() == 0;
+        if !shared.region.leads() || state.check_fence().is_err() || is_unused {
             settled = None;
             continue;
         }
@@ -45,7 +44,8 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
             due.map(|key| key.name).collect()
         };
         let keys = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
-        (settled, scanned_at) = (inputs.filter(|_| keys.is_empty()), Instant::now());
+        settled = if keys.is_empty() { inputs } else { None };
+        scanned_at = Instant::now();
         for batch in keys.chunks(KEYS_PER_SETTLEMENT_MAX) {
             while has_backlog(&shared) {
                 sleep(BACKLOG_PAUSE).await;

@@ -58,7 +58,9 @@ pub(crate) async fn send_batch(
     let heartbeat = shared.heartbeats.of(&peer.name);
     let peer_level = heartbeat.and_then(|heartbeat| heartbeat.feature_level());
     let building = {
-        let (shared, peer, state) = (Arc::clone(&shared), Arc::clone(&peer), state.clone());
+        let shared = Arc::clone(&shared);
+        let peer = Arc::clone(&peer);
+        let state = state.clone();
         move || {
             build_batch(
                 &state,
@@ -196,12 +198,12 @@ fn receipt_of(
             "a receipt does not match its shipment",
         ));
     }
-    match receipt.is_signed(state, peer, reseal) {
-        true => Ok(receipt),
-        false => Err(ReplicationError::InvalidResponse(
+    if !receipt.is_signed(state, peer, reseal) {
+        return Err(ReplicationError::InvalidResponse(
             "a vote for a primary claim has no valid signature",
-        )),
+        ));
     }
+    Ok(receipt)
 }
 
 async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt) -> RecordResult {

@@ -58,7 +58,8 @@ impl Call {
     ) -> Result<Vec<pb::ShipmentResponse>, Status> {
         let call = Arc::new(self);
         let opening = {
-            let (call, state) = (Arc::clone(&call), state.clone());
+            let call = Arc::clone(&call);
+            let state = state.clone();
             move || call.open_batch(&state, &batch)
         };
         let opened = tokio::task::spawn_blocking(opening)
@@ -69,7 +70,8 @@ impl Call {
         let mut responses = vec![None; opened.len()];
         let mut settling = JoinSet::new();
         for (position, opened) in opened.into_iter().enumerate() {
-            let (call, state) = (Arc::clone(&call), state.clone());
+            let call = Arc::clone(&call);
+            let state = state.clone();
             settling.spawn(async move { (position, call.settle(state, opened).await) });
         }
         while let Some(settled) = settling.join_next().await {
@@ -173,7 +175,9 @@ impl Call {
                 Err(refusal) => return Err(ReplicationError::Region(refusal.to_string())),
             }
             let opening = {
-                let (call, state, shipment) = (Arc::clone(&self), state.clone(), shipment.clone());
+                let call = Arc::clone(&self);
+                let state = state.clone();
+                let shipment = shipment.clone();
                 move || call.evaluate(&state, &shipment)
             };
             evaluation = tokio::task::spawn_blocking(opening).await.map_err(|_| {

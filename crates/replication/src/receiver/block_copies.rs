@@ -38,7 +38,10 @@ impl Receiver {
             .driver
             .as_ref()
             .is_some_and(|driver| driver.is_partner(&peer.name));
-        let blocks: Vec<Block> = (update.store.iter().zip(&request.store))
+        let blocks: Vec<Block> = update
+            .store
+            .iter()
+            .zip(&request.store)
             .filter(|(copy, sent)| is_partner && sent.all_regions && state.must_adopt(copy))
             .map(|(copy, _)| copy.block.clone())
             .collect();

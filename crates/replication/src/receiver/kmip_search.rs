@@ -33,7 +33,8 @@ impl Receiver {
         peer: Arc<PeerRegion>,
         search: pb::KmipSearch,
     ) -> Result<pb::KmipMatches, Status> {
-        let (key_ring, now) = (Arc::clone(&self.key_ring), (self.clock)());
+        let key_ring = Arc::clone(&self.key_ring);
+        let now = (self.clock)();
         let run = move || {
             let scope = Scope {
                 state: &state,
@@ -59,7 +60,8 @@ fn find_matches(
     if search.locate.len() > kms_kmip::REQUEST_BYTES_MAX {
         return None;
     }
-    let (state, count) = (scope.state, search.count as usize);
+    let state = scope.state;
+    let count = search.count as usize;
     let payload = Item::decode(&search.locate).ok()?;
     let mut remaining = scope.search(&payload).ok()?;
     let mut found: Vec<_> = remaining.by_ref().take(count).collect();
@@ -80,17 +82,15 @@ fn find_matches(
             is_shared: is_shared(key),
         }
     };
+    let mut objects = Vec::new();
     let mut bytes = 0;
-    let fits = |found: &pb::KmipMatch| {
-        bytes += found.encoded_len();
-        bytes <= MATCHES_BYTES_MAX
-    };
-    let objects: Vec<_> = found
-        .iter()
-        .take(count + SPARE_MATCHES)
-        .map(describe)
-        .take_while(fits)
-        .collect();
+    for object in found.iter().take(count + SPARE_MATCHES).map(describe) {
+        bytes += object.encoded_len();
+        if bytes > MATCHES_BYTES_MAX {
+            break;
+        }
+        objects.push(object);
+    }
     let coverage = state.kmip_coverage_in(&scope.qualified_name()).into_iter();
     let wanted = found
         .first()
@@ -111,7 +111,8 @@ fn encrypt_for(
     scope: Scope<'_>,
     key_ring: &dyn KeyRing,
 ) -> Option<pb::FetchedKmipObject> {
-    let (state, binding) = (scope.state, binding_of(key)?);
+    let state = scope.state;
+    let binding = binding_of(key)?;
     let material = HpkeReseal::new(state, key_ring)
         .at(scope.now)
         .seal(state.region()?, peer, &binding, state.material(&key.name, &binding.material_id)?)

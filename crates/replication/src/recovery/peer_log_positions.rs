@@ -31,10 +31,10 @@ impl PeerLogPosition {
 
     /// Returns the position as the peer reported it, if it belongs to the currently pinned incarnation.
     pub(crate) fn of(&self, peer: &PeerRegion) -> Option<&pb::LogPosition> {
-        self.0
-            .position
-            .as_ref()
-            .filter(|_| self.0.incarnation == peer.incarnation.0)
+        if self.0.incarnation != peer.incarnation.0 {
+            return None;
+        }
+        self.0.position.as_ref()
     }
 
     /// Checks the log position in a heartbeat response from the pinned incarnation, and saves it.
@@ -82,7 +82,8 @@ impl PeerLogPosition {
         if self.of(peer) == position.as_ref() {
             return;
         }
-        (self.0.incarnation, self.0.position) = (peer.incarnation.0.to_vec(), position);
+        self.0.incarnation = peer.incarnation.0.to_vec();
+        self.0.position = position;
         self.write(local, peer).await;
     }
 

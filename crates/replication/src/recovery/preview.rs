@@ -60,7 +60,9 @@ impl Handle {
                 }
                 continue;
             }
-            let (shared, state, lost) = (Arc::clone(&self.shared), Arc::clone(&state), lost.to_vec());
+            let shared = Arc::clone(&self.shared);
+            let state = Arc::clone(&state);
+            let lost = lost.to_vec();
             calls.spawn(async move {
                 let copies = survey(&shared, &state, &member, &lost).await;
                 (member.region, copies)

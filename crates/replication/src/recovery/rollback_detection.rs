@@ -104,9 +104,11 @@ pub(crate) fn rollback_reporter<'a>(
     from: &'a RegionName,
     shown: &pb::LogPosition,
 ) -> &'a RegionName {
+    if !state.has_level(SIGNED_ROLLBACK_LEVEL) {
+        return from;
+    }
     let signature = shown.signature.as_slice().try_into().ok().map(Signature);
-    let own = state.region().filter(|_| state.has_level(SIGNED_ROLLBACK_LEVEL));
-    let signer = own.zip(signature).filter(|(own, signature)| {
+    let signer = state.region().zip(signature).filter(|(own, signature)| {
         let key = RegionVerifyingKey::from_bytes(own.signing_public);
         key.verify(&LogPosition::from(shown).fields(own), signature)
             .is_ok()
