@@ -33,17 +33,42 @@ pub(super) async fn send(
     snapshot: RaftSnapshot,
     timeout: Duration,
 ) -> Result<SnapshotResponse<TypeConfig>, Failed> {
-    let SnapshotData::Stored(mut reader) = snapshot.snapshot else {
+    let SnapshotData::Stored(reader) = snapshot.snapshot else {
         return Err(failed("only a stored snapshot can be sent"));
     };
     let name = reader.info().name().to_owned();
     let last_log_id = snapshot.meta.last_log_id.as_ref().map(log_id_to_pb);
-    let total = reader.chunks();
     let offer = pb::OfferSnapshotRequest {
         header: None,
         last_log_id,
         snapshot_name: name.clone(),
     };
+    // The file stays open until the peer has installed the snapshot.
+    let _reader = transfer(peer, reader, &offer).await?;
+    let message = pb::InstallSnapshotRequest {
+        header: peer.header(),
+        vote: Some(vote_to_pb(&vote)),
+        snapshot_name: name,
+        last_log_id,
+        membership: Some(stored_membership_to_pb(&snapshot.meta.last_membership)),
+    };
+    let installed: pb::InstallSnapshotResponse = peer
+        .call(message, timeout, |mut client, request| async move {
+            client.install_snapshot(request).await
+        })
+        .await
+        .map_err(broken_transfer)?;
+    let vote = vote_from_pb(installed.vote.as_ref()).map_err(|error| failed(&error.to_string()))?;
+    Ok(SnapshotResponse::new(vote))
+}
+
+/// Offers the snapshot and sends the chunks that the peer requests, until it has them all. Returns the reader.
+async fn transfer(
+    peer: &Peer,
+    mut reader: Box<SnapshotReader>,
+    offer: &pb::OfferSnapshotRequest,
+) -> Result<Box<SnapshotReader>, Failed> {
+    let total = reader.chunks();
     let mut next = None;
     let mut failures = 0;
     while next != Some(total) {
@@ -52,7 +77,7 @@ pub(super) async fn send(
             Some(number) => {
                 let (chunk, back) = read_chunk(reader, number).await?;
                 reader = back;
-                send_chunk(peer, &name, chunk).await
+                send_chunk(peer, &offer.snapshot_name, chunk).await
             }
         };
         match progress {
@@ -72,21 +97,7 @@ pub(super) async fn send(
             }
         }
     }
-    let message = pb::InstallSnapshotRequest {
-        header: peer.header(),
-        vote: Some(vote_to_pb(&vote)),
-        snapshot_name: name,
-        last_log_id,
-        membership: Some(stored_membership_to_pb(&snapshot.meta.last_membership)),
-    };
-    let installed: pb::InstallSnapshotResponse = peer
-        .call(message, timeout, |mut client, request| async move {
-            client.install_snapshot(request).await
-        })
-        .await
-        .map_err(broken_transfer)?;
-    let vote = vote_from_pb(installed.vote.as_ref()).map_err(|error| failed(&error.to_string()))?;
-    Ok(SnapshotResponse::new(vote))
+    Ok(reader)
 }
 
 async fn offer_snapshot(

@@ -175,6 +175,31 @@ impl CallerVerifier {
         let Some(_guard) = QueryGuard::begin(&self.introducing, node_id) else {
             return CallerStatus::Unknown;
         };
+        let status = self.confirm_with_voters(node_id, store_id, &presented).await;
+        if !matches!(status, CallerStatus::Member(_)) {
+            return status;
+        }
+        tracing::info!(
+            peer = node_id,
+            membership = index,
+            "accepted a member that is not in this node's log yet"
+        );
+        let mut stored = lock(&self.presented);
+        if stored.as_ref().is_none_or(|known| index_of(known) < index) {
+            *stored = Some(Arc::new(presented));
+        }
+        CallerStatus::Member(store_id)
+    }
+
+    /// Queries the other voters of the `presented` membership. The caller is a member if a quorum responds,
+    /// counting the caller and this node, and no response shows a later membership without the caller.
+    async fn confirm_with_voters(
+        &self,
+        node_id: NodeId,
+        store_id: StoreId,
+        presented: &StoredMembership,
+    ) -> CallerStatus {
+        let index = index_of(presented);
         let own_id = self.local.node_id();
         let voters: Vec<NodeId> = presented.voter_ids().collect();
         let others = voters.iter().filter(|id| **id != own_id && **id != node_id);
@@ -203,15 +228,6 @@ impl CallerVerifier {
         if !is_quorum(presented.membership(), &responded) {
             return CallerStatus::Unknown;
         }
-        tracing::info!(
-            peer = node_id,
-            membership = index,
-            "accepted a member that is not in this node's log yet"
-        );
-        let mut stored = lock(&self.presented);
-        if stored.as_ref().is_none_or(|known| index_of(known) < index) {
-            *stored = Some(Arc::new(presented));
-        }
         CallerStatus::Member(store_id)
     }
 
@@ -233,12 +249,17 @@ impl CallerVerifier {
                 return;
             };
             let mut reports = verifier.query_members(members, node_id, store_id, index);
-            let (mut newest, mut is_listed) = (index, false);
+            let mut newest = index;
+            let mut is_listed = false;
             while let Some(Ok((_, report))) = reports.join_next().await {
                 match report {
-                    MemberReport::Names(known) if known > newest => (newest, is_listed) = (known, true),
+                    MemberReport::Names(known) if known > newest => {
+                        newest = known;
+                        is_listed = true;
+                    }
                     MemberReport::DoesNotName(known) if known > newest => {
-                        (newest, is_listed) = (known, false)
+                        newest = known;
+                        is_listed = false;
                     }
                     _ => {}
                 }

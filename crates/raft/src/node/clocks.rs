@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::Node;
 use crate::error::ReadError;
+use crate::network::{CallError, Peer};
 use crate::type_config::NodeId;
 
 /// How long to wait for the remaining voters once a majority has responded. The lower median of two readings
@@ -55,17 +56,7 @@ impl Node {
                 readings.push((*voter, (core.clock)()));
             } else if let Some(peer) = core.peer(*voter) {
                 let timeout = deadline.saturating_duration_since(Instant::now());
-                calls.spawn(async move {
-                    let message = pb::ReadClockRequest {
-                        header: peer.header(),
-                    };
-                    let response: Result<pb::ReadClockResponse, _> = peer
-                        .call(message, timeout, |mut client, request| async move {
-                            client.read_clock(request).await
-                        })
-                        .await;
-                    response.map(|response| (peer.node_id(), ClockReading::from(response)))
-                });
+                calls.spawn(read_clock(peer, timeout));
             }
         }
         let mut until = deadline;
@@ -90,4 +81,16 @@ impl Node {
         readings.sort_unstable_by_key(|(node_id, _)| *node_id);
         Ok(readings)
     }
+}
+
+async fn read_clock(peer: Peer, timeout: Duration) -> Result<(NodeId, ClockReading), CallError> {
+    let message = pb::ReadClockRequest {
+        header: peer.header(),
+    };
+    let response: pb::ReadClockResponse = peer
+        .call(message, timeout, |mut client, request| async move {
+            client.read_clock(request).await
+        })
+        .await?;
+    Ok((peer.node_id(), ClockReading::from(response)))
 }

@@ -35,22 +35,25 @@ pub(crate) fn recover(
         return Ok((recovered, image));
     }
     drop(loader);
+    Ok((load_snapshot(snapshots)?, image))
+}
+
+/// Loads the current snapshot, or returns the empty state if there is none.
+fn load_snapshot(snapshots: &SnapshotStore) -> Result<Recovered, StorageError> {
     let Some(reader) = snapshots.read_current()? else {
-        let nothing = Recovered {
+        return Ok(Recovered {
             state: State::default(),
             hash: Default::default(),
             applied: None,
             membership: StoredMembership::default(),
-        };
-        return Ok((nothing, image));
+        });
     };
     let meta = meta_of(reader.info()).map_err(|error| StorageError::Corrupt(error.to_string()))?;
     let (state, hash) = read_state(reader)?;
-    let recovered = Recovered {
+    Ok(Recovered {
         state,
         hash,
         applied: meta.last_log_id,
         membership: meta.last_membership,
-    };
-    Ok((recovered, image))
+    })
 }
