@@ -40,7 +40,8 @@ impl ReplayEntry {
     /// [`StorageError::Corrupt`] if this binary cannot decode it.
     pub fn decode(term: u64, index: u64, payload: Bytes) -> Result<Self, StorageError> {
         let unreadable = |error: String| StorageError::Corrupt(format!("log entry {index}: {error}"));
-        let (mut proposal, mut members) = (None, None);
+        let mut proposal = None;
+        let mut members = None;
         match decode_payload(payload).map_err(|error| unreadable(error.to_string()))? {
             Payload::Blank => {}
             Payload::Membership(found) => {
@@ -102,7 +103,9 @@ pub fn surviving_state(disk: &DataFolder) -> Result<Replay, StorageError> {
     if let Some(reader) = snapshots.read_current()? {
         let meta = meta_of(reader.info()).map_err(|error| StorageError::Corrupt(error.to_string()))?;
         if let Some(id) = meta.last_log_id {
-            (replay.last.term, replay.last.index, next) = (term_of(&id), id.index, id.index + 1);
+            replay.last.term = term_of(&id);
+            replay.last.index = id.index;
+            next = id.index + 1;
         }
         replay.members = encode_meta(&meta.last_membership);
         (replay.state, replay.hash) = read_state(reader)?;

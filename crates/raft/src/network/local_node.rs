@@ -251,12 +251,13 @@ impl LocalNode {
             && refusal.boot_count == boot.count
             && refusal.boot_nonce[..] == boot.nonce[..];
         let Some(header) = &refusal.header else { return };
-        if !is_current_boot
-            || refusal.seen_boot_count < boot.count
-            || header.node_id != from
-            || self.check_header_scope(header, 0).is_err()
-            || self.check_boot(header, Some(store_id)).await.is_err()
-        {
+        let is_relevant = is_current_boot && refusal.seen_boot_count >= boot.count && header.node_id == from;
+        let is_verified = if is_relevant && self.check_header_scope(header, 0).is_ok() {
+            self.check_boot(header, Some(store_id)).await.is_ok()
+        } else {
+            false
+        };
+        if !is_verified {
             tracing::debug!(
                 peer = from,
                 "ignoring a stale-disk rejection that is outdated or cannot be verified"

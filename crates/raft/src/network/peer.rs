@@ -264,5 +264,5 @@ fn why_not_sent(status: &Status) -> Option<String> {
         reason = Some(error.to_string());
         source = error.source();
     }
-    reason.filter(|_| connecting)
+    if connecting { reason } else { None }
 }

@@ -131,9 +131,10 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
             leader_committed: rpc.leader_commit.as_ref().map(log_id_to_pb),
             target_store_id: self.replication.member().store_id.0.to_vec().into(),
         };
-        let timeout = match rpc.entries.is_empty() {
-            true => option.hard_ttl(),
-            false => self.replication.append_timeout + transfer_time(message.encoded_len()),
+        let timeout = if rpc.entries.is_empty() {
+            option.hard_ttl()
+        } else {
+            self.replication.append_timeout + transfer_time(message.encoded_len())
         };
         let reply: pb::AppendEntriesResponse = self
             .replication

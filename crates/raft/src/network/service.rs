@@ -403,7 +403,8 @@ impl RaftInternal for RaftService {
         let caller = Arc::new(identity_of(&request)?);
         let node = Arc::clone(&self.node);
         let responses = request.into_inner().then(move |request| {
-            let (node, caller) = (Arc::clone(&node), Arc::clone(&caller));
+            let node = Arc::clone(&node);
+            let caller = Arc::clone(&caller);
             async move { node.report_vote(&caller, request?).await }
         });
         let stopping = self.node.cancel.clone().cancelled_owned();

@@ -63,7 +63,8 @@ impl ReadMonitor {
 
 /// Reads whenever no other read has succeeded for [`PROBE_INTERVAL`], and reports a lasting failure.
 pub(super) async fn probe_reads(core: Arc<Core>) {
-    let (monitor, limit) = (&core.read_monitor, core.read_monitor.limit);
+    let monitor = &core.read_monitor;
+    let limit = core.read_monitor.limit;
     let mut probing_since = None;
     loop {
         let (confirmed_at, now) = (*monitor.confirmed_at(), Instant::now());
@@ -74,7 +75,8 @@ pub(super) async fn probe_reads(core: Arc<Core>) {
         }
         // Even an overdue probe gets time to succeed, because the process may have been paused.
         // Consecutive probes share that time, or each of them would postpone the report.
-        let deadline = (confirmed_at + limit).max(*probing_since.get_or_insert(now) + limit / 2);
+        let began = *probing_since.get_or_insert(now);
+        let deadline = (confirmed_at + limit).max(began + limit / 2);
         let mut result = core.read(deadline).await;
         if result.is_ok() && *monitor.confirmed_at() == confirmed_at {
             // The leader changed during the read.

@@ -128,7 +128,8 @@ impl Core {
         if !is_quorum(self.observed.membership.borrow().membership(), &pair) {
             return None;
         }
-        let (peer, vote) = (self.peer(leader)?, vote_to_pb(&self.durable_vote()?));
+        let peer = self.peer(leader)?;
+        let vote = vote_to_pb(&self.durable_vote()?);
         let response = self
             .vote_stream
             .request_vote(&peer, Some(vote), vote_timeout(deadline));

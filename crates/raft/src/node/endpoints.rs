@@ -19,13 +19,14 @@ impl Node {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
         let queries = membership.voter_ids().map(|voter| async move {
-            let advertised = match core.peer(voter).filter(|_| voter != self.node_id()) {
+            let advertised = match core.peer(voter) {
+                _ if voter == self.node_id() => Some(core.advertise.clone()),
                 Some(peer) => peer
                     .identify(RESPONSE_TIMEOUT)
                     .await
                     .ok()
                     .map(|found| found.advertise),
-                None => (voter == self.node_id()).then(|| core.advertise.clone()),
+                None => None,
             };
             (voter, advertised.filter(|url| !url.is_empty()))
         });

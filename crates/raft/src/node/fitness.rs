@@ -26,13 +26,15 @@ const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) async fn probe_members(core: Arc<Core>) {
     let mut tick = tokio::time::interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut probes, mut in_flight) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut probes = FuturesUnordered::new();
+    let mut in_flight = BTreeSet::new();
     while core.observed.stopped.borrow().is_none() {
         tokio::select! {
             _ = tick.tick() => {
                 let membership = Arc::clone(&core.observed.membership.borrow());
                 for (id, member) in membership.nodes() {
-                    if *id != core.local.node_id() && in_flight.insert(*id) {
+                    if *id != core.local.node_id() && !in_flight.contains(id) {
+                        in_flight.insert(*id);
                         probes.push(probe(core.peers.shared(*id, member), core.settings.fault_limit()));
                     }
                 }
@@ -78,7 +80,8 @@ pub(super) async fn resign_when_unfit(core: Arc<Core>) {
             unfit_since = None;
             continue;
         };
-        if unfit_since.get_or_insert_with(Instant::now).elapsed() < core.settings.fault_limit() {
+        let since = *unfit_since.get_or_insert_with(Instant::now);
+        if since.elapsed() < core.settings.fault_limit() {
             continue;
         }
         unfit_since = None;

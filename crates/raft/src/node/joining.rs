@@ -63,7 +63,8 @@ impl Node {
     ) -> Result<(), MembershipError> {
         let (target, _) = self.progress_of(node_id);
         let mut tolerance = FailureTolerance::default();
-        let mut seen = (None, Instant::now());
+        let mut last_matched = None;
+        let mut progressed_at = Instant::now();
         loop {
             let (last, matched) = self.progress_of(node_id);
             let behind = last.saturating_sub(matched.unwrap_or(0));
@@ -71,9 +72,10 @@ impl Node {
                 return Ok(());
             }
             self.require_leader_role()?;
-            if matched != seen.0 {
-                seen = (matched, Instant::now());
-            } else if seen.1.elapsed() >= STALL_MAX {
+            if matched != last_matched {
+                last_matched = matched;
+                progressed_at = Instant::now();
+            } else if progressed_at.elapsed() >= STALL_MAX {
                 let response = tolerance.filter(self.probe_as_member(node_id).await);
                 response.map_err(|error| stays_learner(node_id, &error.to_string()))?;
             }

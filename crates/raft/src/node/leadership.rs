@@ -60,7 +60,8 @@ impl Node {
 
     /// Waits briefly until `to` proves that it can take over. A leader stops serving when a transfer begins.
     async fn require_successor(&self, to: NodeId, deadline: Instant) -> Result<(), MembershipError> {
-        let (core, began) = (&self.inner.core, Instant::now());
+        let core = &self.inner.core;
+        let began = Instant::now();
         let until = deadline.min(began + self.lease() * LEASES_TO_BE_CONFIRMED);
         let last_index = core.last_log_index();
         loop {
@@ -128,7 +129,8 @@ impl Node {
     }
 
     fn unconfirmed(&self) -> String {
-        let (voters, alive) = (self.voters(), self.alive());
+        let voters = self.voters();
+        let alive = self.alive();
         let unresponsive: BTreeSet<NodeId> = voters.difference(&alive).copied().collect();
         format!(
             "node {} was the leader, but no majority of the voters ({}) confirms that it still is (not \

@@ -131,16 +131,18 @@ mod tests {
 
     /// Returns the fitness of node 1 when the calls in `cuts`, each (from, to), fail.
     fn fitness(nodes: u64, cuts: &[(NodeId, NodeId)], slow: &[NodeId]) -> Fitness {
-        let (membership, mut links) = (membership(nodes), Links::new(1));
+        let membership = membership(nodes);
+        let mut links = Links::new(1);
         for peer in 2..=nodes {
             let report = LinkReport {
                 unreachable: (1..=nodes).filter(|to| cuts.contains(&(peer, *to))).collect(),
                 slow_disk: slow.contains(&peer),
                 ..LinkReport::default()
             };
-            let probe = match cuts.contains(&(1, peer)) {
-                true => Probe::Failed,
-                false => Probe::Responded(Some(report)),
+            let probe = if cuts.contains(&(1, peer)) {
+                Probe::Failed
+            } else {
+                Probe::Responded(Some(report))
             };
             links.record(&membership, peer, probe);
         }
@@ -184,7 +186,8 @@ mod tests {
 
     #[test]
     fn older_release_counts_as_connected_but_has_no_fitness() {
-        let (membership, mut links) = (membership(3), Links::new(1));
+        let membership = membership(3);
+        let mut links = Links::new(1);
         links.record(&membership, 2, Probe::Responded(None));
         links.record(&membership, 3, Probe::Failed);
         let report = links.report(&membership, false);

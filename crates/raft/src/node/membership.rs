@@ -54,7 +54,8 @@ impl Node {
     /// [`MembershipError`].
     pub async fn add_node(&self, new: &NewNode, deadline: Instant) -> Result<(), MembershipError> {
         self.require_leader(deadline).await?;
-        let (core, node_id) = (&self.inner.core, new.node_id);
+        let core = &self.inner.core;
+        let node_id = new.node_id;
         let membership = core.settled_membership(deadline).await?;
         let root_key = core.required_root_key();
         let member = self.member_to_add(new, &membership, deadline).await?;
@@ -77,7 +78,8 @@ impl Node {
         membership: &StoredMembership,
         deadline: Instant,
     ) -> Result<Member, MembershipError> {
-        let (core, node_id) = (&self.inner.core, new.node_id);
+        let core = &self.inner.core;
+        let node_id = new.node_id;
         if node_id == 0 {
             return Err(MembershipError::Refused("node ids start at 1".to_owned()));
         }
@@ -172,7 +174,8 @@ impl Node {
     /// [`MembershipError`].
     pub async fn set_address(&self, moved: &NewNode, deadline: Instant) -> Result<(), MembershipError> {
         self.require_leader(deadline).await?;
-        let (core, node_id) = (&self.inner.core, moved.node_id);
+        let core = &self.inner.core;
+        let node_id = moved.node_id;
         let membership = core.settled_membership(deadline).await?;
         let known = member_of(&membership, node_id)?;
         moved

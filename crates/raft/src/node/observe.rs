@@ -65,16 +65,12 @@ pub(crate) fn observe(
             let fatal = now.running_state.as_ref().err().map(describe::fatal);
             if let Some(reason) = superseded_by.clone().or(fatal) {
                 leads.store(false, Ordering::Relaxed);
-                leadership.send_if_modified(|known| {
-                    replace(
-                        known,
-                        Leadership {
-                            leads: false,
-                            leader: None,
-                            ..seen
-                        },
-                    )
-                });
+                let leaderless = Leadership {
+                    leads: false,
+                    leader: None,
+                    ..seen
+                };
+                leadership.send_if_modified(|known| replace(known, leaderless));
                 stopped.send_replace(Some(reason));
                 if superseded_by.is_some()
                     && let Err(error) = raft.shutdown().await

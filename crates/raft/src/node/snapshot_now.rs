@@ -25,7 +25,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) async fn limit_log_size(node: Node) {
     loop {
         tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
-        let (core, snapshots) = (&node.inner.core, node.inner.snapshots.clone());
+        let core = &node.inner.core;
+        let snapshots = node.inner.snapshots.clone();
         let is_too_long = tokio::task::spawn_blocking(move || snapshots.is_log_too_long()).await;
         let applied = core.applied_index();
         let entries = applied.saturating_sub(core.log.purged().map_or(0, |last| last.index));

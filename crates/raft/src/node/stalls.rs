@@ -91,7 +91,8 @@ impl Core {
     fn successor_for_stall(&self, committed: u64) -> Option<NodeId> {
         let membership = Arc::clone(&self.observed.membership.borrow());
         let disks = self.peers.disks.responded_within(self.settings.outage_limit());
-        let (mut healthy, mut current) = (BTreeSet::new(), BTreeSet::from([self.local.node_id()]));
+        let mut healthy = BTreeSet::new();
+        let mut current = BTreeSet::from([self.local.node_id()]);
         for id in membership.voter_ids() {
             let report = self.links().report_of(id).cloned();
             let is_full = disks.get(&id).is_some_and(Option::is_some);

@@ -207,7 +207,9 @@ impl Builder {
     /// Makes one attempt to write the snapshot, and keeps `rows` only if it fails. The outer error is fatal
     /// to the node.
     async fn build(&self, applied: LogId, rows: &mut Vec<Row>) -> io::Result<Result<(), StorageError>> {
-        let (store, hash, all) = (self.store.clone(), self.hash, std::mem::take(rows));
+        let store = self.store.clone();
+        let hash = self.hash;
+        let all = std::mem::take(rows);
         let meta = encode_meta(&self.membership);
         let building = tokio::task::spawn_blocking(move || {
             let pause = pause_for(all.len());

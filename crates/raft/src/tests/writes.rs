@@ -163,9 +163,10 @@ async fn concurrent_proposals_each_receive_their_own_reply() {
     let is_rejected = |number: u64| number.is_multiple_of(10);
     let proposing = (1..=200).map(|number| {
         let node = region.node(1 + number % 3);
-        let proposal = match is_rejected(number) {
-            true => bootstrap_proposal(),
-            false => create_key(number),
+        let proposal = if is_rejected(number) {
+            bootstrap_proposal()
+        } else {
+            create_key(number)
         };
         async move { (number, node.propose(&proposal, long_deadline()).await.unwrap()) }
     });

@@ -38,7 +38,9 @@ impl Core {
     ) -> Result<AppendResult<TypeConfig>, RaftError<TypeConfig>> {
         let mut entries = rpc.entries.iter();
         let first_proposal = entries.position(|entry| matches!(entry.payload, Payload::Normal(_)));
-        if let Some(fitting) = first_proposal.filter(|_| self.log.writable() == Writable::Membership) {
+        if let Some(fitting) = first_proposal
+            && self.log.writable() == Writable::Membership
+        {
             rpc.entries.truncate(fitting);
         }
         self.raft.append_entries(rpc).await
