@@ -4,8 +4,6 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::disk_space::is_full;
-
 /// An error of the storage layer.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -132,11 +130,6 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 impl StorageError {
-    /// Returns whether the disk is full or the user's quota is exhausted.
-    pub fn is_full_disk(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if is_full(source))
-    }
-
     /// Returns whether a retry may succeed: the call was interrupted, or memory or file descriptors ran out.
     pub fn is_transient(&self) -> bool {
         // EINTR, ENOMEM, ENFILE and EMFILE. `io::ErrorKind` does not cover all of them.

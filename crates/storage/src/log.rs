@@ -25,7 +25,7 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use redb::{Database, ReadTransaction, ReadableDatabase};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 pub use options::{FatalHook, LogOptions};
 pub use record::{LogMark, LogRecord};
@@ -271,11 +271,6 @@ impl LogStore {
     /// Returns the highest index that is durable or purged. The image never advances beyond it.
     pub fn flushed_index(&self) -> Option<u64> {
         *self.shared().flushed_index.borrow()
-    }
-
-    /// Subscribes to changes of [`LogStore::flushed_index`].
-    pub fn subscribe_flushed_index(&self) -> watch::Receiver<Option<u64>> {
-        self.shared().flushed_index.subscribe()
     }
 
     /// Returns which writes the disk still has space for. The store does not enforce this, so callers must

@@ -222,8 +222,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if a row or the file exceeds its limit, [`StorageError::Corrupt`] if the
-    /// rows do not match `state_hash`, or [`StorageError::Io`]. Use [`StorageError::is_full_disk`] to detect
-    /// a full disk.
+    /// rows do not match `state_hash`, or [`StorageError::Io`].
     pub fn build<Key: AsRef<[u8]>, Value: AsRef<[u8]>>(
         &self,
         last: LogMark,
