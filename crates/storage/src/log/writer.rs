@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use redb::{CompactionError, ReadableTable, Table};
+use redb::{CompactionError, ReadableTable, Table, WriteTransaction};
 
 use super::LogMark;
 use super::queue::{Done, FlushCallback, Operation, Queued, Shared};
@@ -30,8 +30,6 @@ pub(super) fn spawn(shared: Arc<Shared>) -> Result<JoinHandle<()>, StorageError>
 fn run(shared: &Shared) {
     let mut has_freed_pages = true;
     while let Some(batch) = shared.next_batch() {
-        let sequence = batch.last().map_or(0, |queued| queued.sequence);
-        let bytes = batch.iter().map(|queued| queued.bytes).sum();
         let flushed_before = *shared.flushed_index.borrow();
         let timed_commit = || {
             shared.commit_timer.time(|| {
@@ -49,25 +47,29 @@ fn run(shared: &Shared) {
         let committed = catch_unwind(AssertUnwindSafe(timed_commit))
             .unwrap_or_else(|_| Err(StorageError::Engine("panicked during a commit".to_owned())));
         match committed {
-            Ok(outcome) => {
-                // Publish the vote before notifying callers. Linearizable reads require a vote to be visible
-                // by the time any node can rely on it.
-                shared.batch_flushed(sequence, bytes, outcome.vote);
-                shared.flushed_index.send_if_modified(|index| {
-                    let changed = *index != outcome.flushed_index;
-                    *index = outcome.flushed_index;
-                    changed
-                });
-                batch
-                    .into_iter()
-                    .filter_map(waiter_of)
-                    .for_each(|waiter| waiter.send(Ok(())));
-                if let Some(mark) = outcome.purge_further {
-                    shared.purge_further(mark);
-                }
-            }
+            Ok(outcome) => acknowledge(shared, batch, outcome),
             Err(error) => return fail(shared, batch, &error),
         }
+    }
+}
+
+/// Publishes the effects of a committed batch, notifies its callers, and queues the rest of a partial purge.
+fn acknowledge(shared: &Shared, batch: Vec<Queued>, outcome: Outcome) {
+    let sequence = batch.last().map_or(0, |queued| queued.sequence);
+    let bytes = batch.iter().map(|queued| queued.bytes).sum();
+    // Publish the vote before notifying callers. Linearizable reads require a vote to be visible
+    // by the time any node can rely on it.
+    shared.batch_flushed(sequence, bytes, outcome.vote);
+    shared.flushed_index.send_if_modified(|index| {
+        let changed = *index != outcome.flushed_index;
+        *index = outcome.flushed_index;
+        changed
+    });
+    for waiter in batch.into_iter().filter_map(waiter_of) {
+        waiter.send(Ok(()));
+    }
+    if let Some(mark) = outcome.purge_further {
+        shared.purge_further(mark);
     }
 }
 
@@ -99,65 +101,70 @@ struct Outcome {
 }
 
 /// Writes a batch as one transaction and syncs it.
-fn commit(
+fn commit(shared: &Shared, batch: &[Queued], flushed_index: Option<u64>) -> Result<Outcome, StorageError> {
+    let transaction = shared.database().begin_write().map_err(StorageError::engine)?;
+    let outcome = write_batch(shared, &transaction, batch, flushed_index)?;
+    transaction.commit().map_err(StorageError::engine)?;
+    Ok(outcome)
+}
+
+/// Applies the operations of a batch to the tables, in order.
+fn write_batch(
     shared: &Shared,
+    transaction: &WriteTransaction,
     batch: &[Queued],
     mut flushed_index: Option<u64>,
 ) -> Result<Outcome, StorageError> {
-    let transaction = shared.database().begin_write().map_err(StorageError::engine)?;
+    let mut entries = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
+    let mut rows = transaction.open_table(ROWS).map_err(StorageError::engine)?;
+    let cipher = &shared.cipher;
+    let discard = |_: u64, value: &[u8]| {
+        shared
+            .stored_bytes
+            .fetch_sub(value.len() as u64, Ordering::Relaxed);
+        false
+    };
     let mut vote = None;
     let mut purge_further = None;
-    {
-        let mut entries = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
-        let mut rows = transaction.open_table(ROWS).map_err(StorageError::engine)?;
-        let cipher = &shared.cipher;
-        let discard = |_: u64, value: &[u8]| {
-            shared
-                .stored_bytes
-                .fetch_sub(value.len() as u64, Ordering::Relaxed);
-            false
-        };
-        for queued in batch {
-            match &queued.operation {
-                Operation::Append { records, .. } => {
-                    for record in records {
-                        let value = table::encrypt_entry(cipher, record);
-                        entries
-                            .insert(record.index, value.as_slice())
-                            .map_err(StorageError::engine)?;
-                        shared
-                            .stored_bytes
-                            .fetch_add(value.len() as u64, Ordering::Relaxed);
-                        flushed_index = Some(record.index);
-                    }
-                }
-                Operation::SaveVote { vote: saved, .. } => {
-                    put(&mut rows, cipher, ROW_VOTE, Some(saved))?;
-                    vote = Some(saved.clone());
-                }
-                Operation::TruncateAfter { keep_index, .. } => {
-                    let from = keep_index.map_or(0, |index| index + 1);
-                    entries.retain_in(from.., discard).map_err(StorageError::engine)?;
-                    flushed_index = flushed_index.min(*keep_index);
-                }
-                Operation::PurgeUpto { mark } => {
-                    let step = purge_step(&entries, cipher, mark)?;
+    for queued in batch {
+        match &queued.operation {
+            Operation::Append { records, .. } => {
+                for record in records {
+                    let value = table::encrypt_entry(cipher, record);
                     entries
-                        .retain_in(..=step.index, discard)
+                        .insert(record.index, value.as_slice())
                         .map_err(StorageError::engine)?;
-                    put(&mut rows, cipher, ROW_PURGED, Some(&step.encode()))?;
-                    flushed_index = flushed_index.max(Some(step.index));
-                    purge_further = (step.index < mark.index).then(|| mark.clone());
+                    shared
+                        .stored_bytes
+                        .fetch_add(value.len() as u64, Ordering::Relaxed);
+                    flushed_index = Some(record.index);
                 }
-                Operation::SaveCommitted { committed } => {
-                    put(&mut rows, cipher, ROW_COMMITTED, committed.as_ref())?;
-                }
-                Operation::PutRow { name, value, .. } => put(&mut rows, cipher, name, value.as_ref())?,
-                Operation::Flush { .. } => {}
             }
+            Operation::SaveVote { vote: saved, .. } => {
+                put(&mut rows, cipher, ROW_VOTE, Some(saved))?;
+                vote = Some(saved.clone());
+            }
+            Operation::TruncateAfter { keep_index, .. } => {
+                let from = keep_index.map_or(0, |index| index + 1);
+                entries.retain_in(from.., discard).map_err(StorageError::engine)?;
+                flushed_index = flushed_index.min(*keep_index);
+            }
+            Operation::PurgeUpto { mark } => {
+                let step = purge_step(&entries, cipher, mark)?;
+                entries
+                    .retain_in(..=step.index, discard)
+                    .map_err(StorageError::engine)?;
+                put(&mut rows, cipher, ROW_PURGED, Some(&step.encode()))?;
+                flushed_index = flushed_index.max(Some(step.index));
+                purge_further = (step.index < mark.index).then(|| mark.clone());
+            }
+            Operation::SaveCommitted { committed } => {
+                put(&mut rows, cipher, ROW_COMMITTED, committed.as_ref())?;
+            }
+            Operation::PutRow { name, value, .. } => put(&mut rows, cipher, name, value.as_ref())?,
+            Operation::Flush { .. } => {}
         }
     }
-    transaction.commit().map_err(StorageError::engine)?;
     Ok(Outcome {
         vote,
         flushed_index,
