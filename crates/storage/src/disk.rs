@@ -348,10 +348,10 @@ fn acquire_lock(path: &Path) -> Result<File, StorageError> {
 }
 
 fn refuse_unfinished_restore(path: &Path) -> Result<(), StorageError> {
-    match path.join(RESTORING_FILE).exists() {
-        true => Err(StorageError::RestoreUnfinished(path.to_owned())),
-        false => Ok(()),
+    if path.join(RESTORING_FILE).exists() {
+        return Err(StorageError::RestoreUnfinished(path.to_owned()));
     }
+    Ok(())
 }
 
 /// The folder that a newly created file system has in its root.
@@ -382,9 +382,10 @@ fn prepare_for_restore(path: &Path, was_interrupted: bool) -> Result<(), Storage
         if !was_interrupted {
             return Err(StorageError::NotEmpty(path.to_owned()));
         }
-        let removed = match entry.path().is_dir() {
-            true => fs::remove_dir_all(entry.path()),
-            false => fs::remove_file(entry.path()),
+        let removed = if entry.path().is_dir() {
+            fs::remove_dir_all(entry.path())
+        } else {
+            fs::remove_file(entry.path())
         };
         removed.map_err(StorageError::io(cannot()))?;
     }

@@ -81,7 +81,8 @@ impl DiskMonitor {
             probe: Arc::default(),
             _stop: stop,
         };
-        let (folder, timer) = (folder.to_owned(), Arc::clone(&monitor.probe));
+        let folder = folder.to_owned();
+        let timer = Arc::clone(&monitor.probe);
         let probe_until_stopped = move || {
             let mut file = None;
             while stopped.recv_timeout(PROBE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {

@@ -170,17 +170,6 @@ impl Reserve {
         calls: Arc<dyn DiskCalls>,
         disk_full_message: &'static str,
     ) -> Result<Self, StorageError> {
-        let path = folder.join(RESERVE_FILE);
-        let file = (bytes_max > 0).then(|| {
-            File::options()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .mode(0o600)
-                .open(&path)
-        });
-        let cannot = || StorageError::io(format!("cannot open {}", path.display()));
-        let file = file.transpose().map_err(cannot())?;
         let reserve = Self {
             folder: folder.to_owned(),
             calls,
@@ -190,16 +179,26 @@ impl Reserve {
             file: Mutex::new(None),
             disk_full_message,
         };
-        if let Some(file) = file {
-            let found = file.metadata().map_err(cannot())?;
-            // If the folder was copied, the file may now be sparse and reserve nothing.
-            let is_real = found.blocks() * 512 >= found.len();
-            let held = if is_real { found.len().min(bytes_max) } else { 0 };
-            file.set_len(held).map_err(cannot())?;
-            reserve.held_bytes.store(held, Ordering::Relaxed);
-            *reserve.lock() = Some(file);
-            reserve.refill();
+        if bytes_max == 0 {
+            return Ok(reserve);
         }
+        let path = folder.join(RESERVE_FILE);
+        let cannot = || StorageError::io(format!("cannot open {}", path.display()));
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&path)
+            .map_err(cannot())?;
+        let found = file.metadata().map_err(cannot())?;
+        // If the folder was copied, the file may now be sparse and reserve nothing.
+        let is_real = found.blocks() * 512 >= found.len();
+        let held = if is_real { found.len().min(bytes_max) } else { 0 };
+        file.set_len(held).map_err(cannot())?;
+        reserve.held_bytes.store(held, Ordering::Relaxed);
+        *reserve.lock() = Some(file);
+        reserve.refill();
         Ok(reserve)
     }
 
@@ -298,9 +297,12 @@ impl Reserve {
     pub(crate) fn release(&self, bytes: u64) -> bool {
         let file = self.lock();
         let held = self.held();
-        let Some(file) = file.as_ref().filter(|_| held > 0) else {
+        let Some(file) = file.as_ref() else {
             return false;
         };
+        if held == 0 {
+            return false;
+        }
         let left = held.saturating_sub(bytes);
         if let Err(error) = file.set_len(left) {
             tracing::error!(%error, folder = %self.folder.display(), "cannot release reserved disk space");

@@ -150,9 +150,10 @@ struct Shared {
 impl Shared {
     /// Returns the part of the reserve that a snapshot must leave. It may use the rest only to replace a long log.
     fn reserve_kept_bytes(&self) -> u64 {
-        match self.log.stored_bytes() >= LONG_LOG_BYTES_MIN {
-            true => self.log.reserve().revocation_bytes(),
-            false => u64::MAX,
+        if self.log.stored_bytes() >= LONG_LOG_BYTES_MIN {
+            self.log.reserve().revocation_bytes()
+        } else {
+            u64::MAX
         }
     }
 }
@@ -198,7 +199,8 @@ impl SnapshotStore {
 
     /// Whether the log has grown so large that a snapshot should replace it. May block on the file system.
     pub fn is_log_too_long(&self) -> bool {
-        let (log, snapshot_bytes) = (&self.shared.log, self.current().map_or(0, |info| info.size_bytes));
+        let log = &self.shared.log;
+        let snapshot_bytes = self.current().map_or(0, |info| info.size_bytes);
         // An entry can occupy twice its size in the log's file.
         let limit = || {
             log.reserve()

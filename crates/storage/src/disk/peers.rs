@@ -181,11 +181,10 @@ impl PeerTable {
             };
         }
         if presence.boot_count < known.boot_count {
-            let (highest, found) = (known.boot_count, presence.boot_count);
             return Err(PeerRefused::OlderBoot {
                 node_id,
-                highest,
-                found,
+                highest: known.boot_count,
+                found: presence.boot_count,
             });
         }
         if presence.boot_count > known.boot_count {

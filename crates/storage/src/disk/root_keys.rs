@@ -51,10 +51,10 @@ impl DataFolder {
         let aad = storage_key_aad(&self.identity, self.store_id);
         let wrapped = root_key.wrap(PURPOSE, &aad, self.cipher.key());
         let wrapped = wrapped.map_err(|error| StorageError::RootKey(error.to_string()))?;
-        match self.opens(root_key, &wrapped) {
-            true => Ok(wrapped),
-            false => Err(StorageError::Tampered("the re-wrapped storage key".to_owned())),
+        if !self.opens(root_key, &wrapped) {
+            return Err(StorageError::Tampered("the re-wrapped storage key".to_owned()));
         }
+        Ok(wrapped)
     }
 
     fn opens(&self, root_key: &dyn RootKey, wrapped: &[u8]) -> bool {

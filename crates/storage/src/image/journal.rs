@@ -122,8 +122,10 @@ impl Journal {
     fn send_rows(&mut self, sender: &mpsc::SyncSender<ImageChanges>) -> Result<StateHash, String> {
         // The rows whose earlier changes are obsolete. A row leaves the set at its creation, so the set
         // stays small. Digests take less memory than keys, and the state hash reveals a collision.
-        let (mut superseded, digest) = (HashSet::new(), RandomState::new());
-        let (mut hash, mut batch) = (StateHash::default(), ImageChanges::default());
+        let mut superseded = HashSet::new();
+        let digest = RandomState::new();
+        let mut hash = StateHash::default();
+        let mut batch = ImageChanges::default();
         for number in (0..self.chunks).rev() {
             let chunk = self.read(&number.to_be_bytes(), "an image chunk")?;
             let chunk = chunk.ok_or_else(|| format!("chunk {number} is missing"))?;
@@ -131,9 +133,10 @@ impl Journal {
             let changes = changes::decode(&chunk).ok_or_else(|| format!("chunk {number} is malformed"))?;
             for change in changes.into_iter().rev() {
                 let row = digest.hash_one(change.key);
-                let is_newest = match change.is_creation {
-                    true => !superseded.remove(&row),
-                    false => superseded.insert(row),
+                let is_newest = if change.is_creation {
+                    !superseded.remove(&row)
+                } else {
+                    superseded.insert(row)
                 };
                 if is_newest && change.value.is_some() {
                     hash.apply(change.key, None, change.value);
@@ -184,7 +187,9 @@ impl Journal {
 
     /// Deletes the image.
     pub(super) fn wipe(&mut self) -> Result<(), String> {
-        (self.chunks, self.stored_bytes, self.live_bytes) = (0, 0, 0);
+        self.chunks = 0;
+        self.stored_bytes = 0;
+        self.live_bytes = 0;
         self.tree.wipe()
     }
 

@@ -155,9 +155,10 @@ fn folder_bytes(folder: &Path) -> u64 {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let bytes = entries.filter_map(|entry| {
         let found = entry.metadata().ok()?;
-        Some(match found.is_dir() {
-            true => folder_bytes(&entry.path()),
-            false => found.blocks() * 512,
+        Some(if found.is_dir() {
+            folder_bytes(&entry.path())
+        } else {
+            found.blocks() * 512
         })
     });
     bytes.sum()

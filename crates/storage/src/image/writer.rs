@@ -57,9 +57,10 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(log: LogStore, options: ImageOptions, following: bool) -> Self {
-        let mode = match following {
-            true => Mode::Following,
-            false => Mode::NeedsRebuild,
+        let mode = if following {
+            Mode::Following
+        } else {
+            Mode::NeedsRebuild
         };
         let state = State {
             mode,

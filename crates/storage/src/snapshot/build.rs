@@ -183,7 +183,8 @@ impl<'a> Builder<'a> {
         self.progress.info.size_bytes += written.map_err(self.io())?;
         let bytes_max = self.shared.options.snapshot_bytes_max;
         if self.progress.info.size_bytes > bytes_max {
-            let (bytes, bytes_max) = (self.progress.info.size_bytes as usize, bytes_max as usize);
+            let bytes = self.progress.info.size_bytes as usize;
+            let bytes_max = bytes_max as usize;
             return Err(StorageError::TooLarge {
                 what: "snapshot",
                 bytes,

@@ -62,11 +62,13 @@ impl SnapshotReceiver {
                 chunk.number
             )));
         }
-        if chunk.total < 2 || *self.total.get_or_insert(chunk.total) != chunk.total {
+        let is_total_valid = chunk.total >= 2 && self.total.is_none_or(|total| total == chunk.total);
+        if !is_total_valid {
             return Err(StorageError::Corrupt(
                 "the chunk count of a received snapshot is invalid or has changed".to_owned(),
             ));
         }
+        self.total = Some(chunk.total);
         let store = self.store.clone();
         let bytes_max = store.shared.options.chunk_bytes_max.saturating_mul(2);
         if chunk.bytes.len() > bytes_max {
@@ -85,9 +87,9 @@ impl SnapshotReceiver {
                     check_trailer(&builder, chunk)?;
                     self.complete = Some(builder.finish()?);
                 } else {
-                    split_rows(&chunk.bytes)?
-                        .iter()
-                        .try_for_each(|(key, value)| builder.row(key, value))?;
+                    for (key, value) in &split_rows(&chunk.bytes)? {
+                        builder.row(key, value)?;
+                    }
                     builder.finish_rows()?;
                     self.progress = Some(builder.pause());
                 }
