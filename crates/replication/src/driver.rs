@@ -169,6 +169,7 @@ pub fn start(options: Options) -> Handle {
         caught_up: CancellationToken::new(),
         renewed_catch_up: watch::Sender::default(),
     });
+
     let cancel = CancellationToken::new();
     let shipping = supervise(Arc::clone(&shared), cancel.clone());
     let heartbeats = heartbeat::run_all(Arc::clone(&shared), cancel.clone());
@@ -182,6 +183,7 @@ pub fn start(options: Options) -> Handle {
     let aliases = cancel
         .clone()
         .run_until_cancelled_owned(peer_aliases::maintain(Arc::clone(&shared)));
+
     let supervisor = tokio::spawn(async {
         tokio::join!(
             shipping, heartbeats, council, losses, blocks, endpoints, protection, aliases
@@ -285,17 +287,20 @@ fn start_missing(
     running: &mut BTreeMap<RegionName, Running>,
 ) {
     running.retain(|_, peer| !peer.task.is_finished());
+
     let state = shared.region.state();
     for peer in state.peers() {
         if running.contains_key(&peer.name) {
             continue;
         }
+
         let wake = Arc::new(Notify::new());
         shared
             .wakes
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(peer.name.clone(), Arc::clone(&wake));
+
         let cancel = cancel.child_token();
         let task = PeerTask::new(Arc::clone(shared), peer.name.clone(), wake).run(cancel.clone());
         let key_refresh = hpke_key::keep_fresh(Arc::clone(shared), peer.name.clone());

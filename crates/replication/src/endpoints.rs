@@ -118,6 +118,7 @@ pub(crate) fn signed_own(state: &State, key_ring: &dyn KeyRing) -> Option<pb::Si
     if !may_publish(state) {
         return None;
     }
+
     let list = state.published_endpoints(&own.name)?;
     let signature = key_ring.signing_key(own).ok()?.sign(&fields(&own.cluster, list));
     Some(pb::SignedEndpoints {
@@ -147,6 +148,7 @@ pub(crate) fn newer_of_peer(
     {
         return Ok(None);
     }
+
     let list = PublishedEndpoints {
         region: peer.name.clone(),
         incarnation: peer.incarnation,
@@ -156,6 +158,7 @@ pub(crate) fn newer_of_peer(
     if !list.is_well_formed() {
         return Err(ReplicationError::Endpoints("the list is malformed or too long"));
     }
+
     let key = RegionVerifyingKey::from_bytes(peer.signing_public);
     let signature = signed.signature.as_slice().try_into().map(Signature);
     let is_signed =

@@ -54,6 +54,7 @@ impl Handle {
         let (Some(peer), Some(own)) = (state.site(region), state.region()) else {
             return Err(last);
         };
+
         let route = Route {
             cluster: own.cluster.clone(),
             from: incarnation_of_region(own),
@@ -61,6 +62,7 @@ impl Handle {
         };
         route.set_route_of(&mut request);
         let deadline = tokio::time::Instant::now() + RESPONSE_TIMEOUT;
+
         let clients = || {
             shared
                 .forwarding_clients
@@ -75,7 +77,9 @@ impl Handle {
             None
         };
         open = open.filter(|(pinned, endpoint, _)| pinned == peer && endpoints.first() == Some(endpoint));
+        // If the open connection fails, its endpoint gets a last attempt with a new connection.
         endpoints.extend(open.iter().map(|(_, endpoint, _)| endpoint.clone()));
+
         for endpoint in endpoints {
             let connected = match open.take() {
                 Some((.., client)) => Ok(client),
@@ -88,6 +92,7 @@ impl Handle {
                     continue;
                 }
             };
+
             let timeout = attempt_timeout(deadline, repeatable);
             let mut was_sent = true;
             let call = async {
@@ -102,6 +107,7 @@ impl Handle {
                 }
                 Err(error) => last = error,
             }
+
             clients().remove(region);
             let may_retry = repeatable || !was_sent;
             if !may_retry || tokio::time::Instant::now() >= deadline {

@@ -274,6 +274,7 @@ impl ReplicationInternal for Receiver {
             &self.forwarded_permits
         };
         let _permit = acquire_permit(permits)?;
+
         let deadline = Instant::now() + self.limits.region_timeout;
         let admitted = self.admit(&request, deadline, |r| {
             (&r.cluster, r.from.as_ref(), r.to.as_ref())

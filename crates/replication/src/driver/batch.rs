@@ -138,6 +138,7 @@ pub(crate) fn build_batch(
         to: incarnation_of_peer(peer),
     };
     let reseal = HpkeReseal::new(state, key_ring).at(now);
+
     let mut shipments = Vec::new();
     let mut shipped = Vec::new();
     let mut results = Vec::new();
@@ -149,6 +150,7 @@ pub(crate) fn build_batch(
             results.push((record, RecordResult::Stuck(None)));
             continue;
         }
+
         match ship_record(state, peer, &record, &reseal) {
             Ok(Some(shipment))
                 if peer_level.is_some_and(|level| !shipment.is_safe_at_level(state, level)) =>
@@ -179,6 +181,7 @@ pub(crate) fn build_batch(
             Err(error) => results.push((record, RecordResult::Failed(error.0))),
         }
     }
+
     Ok(Batch {
         request: route.request(shipments),
         shipped,

@@ -71,12 +71,14 @@ pub(super) async fn maintain(shared: Arc<Shared>, cancel: CancellationToken) {
                 attempts.clear();
                 continue;
             }
+
             let state = shared.region.state();
             attempts.retain(|name, last| {
                 state
                     .peer(name)
                     .is_some_and(|peer| peer.incarnation == last.incarnation)
             });
+
             let due = state
                 .sites()
                 .filter(|peer| is_due(&shared, &state, peer, attempts.get(&peer.name)));
@@ -104,6 +106,7 @@ fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attem
     let Some(response) = response.filter(|response| response.feature_level >= PEER_BLOCKS_LEVEL) else {
         return false;
     };
+
     let Some(last) = last else {
         return true;
     };
@@ -144,8 +147,10 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
     };
     let mut request = route.copy_blocks_request();
     let (mut client, mut held) = list_copies(shared, peer, &request).await?;
+
     for _ in 0..REQUESTS_MAX {
         restore(shared, &own, &key, &held.former).await?;
+
         // Read after the listing, so that a block that another node has just copied is not mistaken for a
         // removed one.
         let state = shared
@@ -159,12 +164,14 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
         if store == request.store && discard == request.discard {
             break;
         }
+
         let position = LogPosition::of(shared.region.as_ref()).signed(&own, shared.key_ring.as_ref());
         request.position = Some(position);
         request.store = store;
         request.discard = discard;
         held = call_with_timeout(shared.limits.call_timeout, client.copy_blocks(request.clone())).await?;
     }
+
     Err(ReplicationError::InvalidResponse(
         "its copy of the deny list still differs",
     ))
@@ -178,12 +185,14 @@ fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationEr
     if state.fence_reason() == Some(FenceReason::NewIncarnation) {
         return Err(out_of_date());
     }
+
     let stored = state.key_hierarchy().map(|row| &row.mac_keys);
     let row = match stored {
         Some(stored) => state.wrapping_key(stored.wrapping_key),
         None => state.wrapping_keys().next(),
     };
     let (own, row) = state.region().zip(row).ok_or_else(out_of_date)?;
+
     let wrapping_key = shared.key_ring.wrapping_key(own, row);
     let wrapping_key = wrapping_key.map_err(|error| ReplicationError::KeyRing(error.0))?;
     let key = match stored {
@@ -229,9 +238,11 @@ async fn restore(
         };
         key.verify(&owner, &sent.row, &copy.tag).then_some(copy.block)
     };
+
     if former.len() > BLOCKS_PER_COMMAND_MAX {
         return Err(ReplicationError::InvalidResponse("too many deny list entries"));
     }
+
     let mut blocks: Vec<Block> = former.iter().filter_map(authentic).collect();
     if blocks.len() < former.len() {
         let count = former.len() - blocks.len();
@@ -240,11 +251,13 @@ async fn restore(
             "ignoring returned deny list entries that this region's keys do not authenticate"
         );
     }
+
     let state = shared.region.state();
     blocks.retain(|block| state.block(&block.of).is_none());
     if blocks.is_empty() {
         return Ok(());
     }
+
     let count = blocks.len();
     let command = Command::RestoreBlocks(RestoreBlocks { blocks });
     let restored = propose(shared, command, Instant::now() + shared.limits.region_timeout).await;

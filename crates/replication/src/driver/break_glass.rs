@@ -37,6 +37,7 @@ pub(super) async fn examine(
     if !state.is_council_member() {
         return Ok(());
     }
+
     let digests = Some((newest.digest, response.newest_digest.clone()));
     let is_compared = shared
         .partners
@@ -44,6 +45,7 @@ pub(super) async fn examine(
     if is_compared == Some(true) {
         return Ok(());
     }
+
     let held = state.resolution(response.newest_resolution);
     let is_on_own_chain = held.is_some_and(|held| response.newest_digest == held.digest);
     let is_superseded = if is_on_own_chain {
@@ -55,6 +57,7 @@ pub(super) async fn examine(
     if is_superseded {
         tracing::warn!(partner = %peer.name, "the partner has broken the glass: /readyz/keys fails until a settlement");
     }
+
     shared.partners.update(&peer.name, |partner| {
         partner.compared = digests;
         partner.superseded = is_superseded.then_some(newest.digest);

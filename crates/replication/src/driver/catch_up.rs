@@ -143,6 +143,7 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
         incarnation: own.incarnation.0.to_vec(),
         ..Default::default()
     };
+
     let mut responded_at = Instant::now();
     while !is_partner || responded_at.elapsed() < CATCH_UP_MAX {
         // This region's reports make the partner queue records, so they must be finished before it counts those.
@@ -150,6 +151,7 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
         let reply = timeout(shared.limits.heartbeat_timeout, client.greet(request.clone()))
             .await
             .ok()?;
+
         match reply {
             // Regions ship nothing to an incarnation that they have not pinned.
             Ok(response) if problem_with(response.get_ref(), &own, peer).is_some() => return None,
@@ -178,6 +180,7 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
                     && matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) => {}
             Err(_) => return None,
         }
+
         sleep(POLL_INTERVAL).await;
     }
     None

@@ -68,12 +68,14 @@ impl Handle {
         let shared = &self.shared;
         let mut round = 0;
         let mut delays = RETRY_DELAYS_MS.iter().cycle();
+
         loop {
             let state = shared.region.read(deadline).await.map_err(too_few)?;
             let Some(mut wanted) = build_motion(&state)? else {
                 return Ok(());
             };
             wanted.consents = consents(shared, &state, &wanted).await?;
+
             let voting = run_ballot(shared, &state, wanted, round, deadline);
             match tokio::time::timeout_at(deadline, voting)
                 .await
@@ -130,6 +132,7 @@ impl Handle {
         let Some(newest) = state.newest_resolution() else {
             return;
         };
+
         let mut calls = JoinSet::new();
         let is_up = |member: &&CouncilMember| !newest.motion.leaves_out(&member.region);
         for member in newest.motion.members.iter().filter(is_up) {
@@ -158,6 +161,7 @@ pub(super) async fn chain_of(
 ) -> Result<Vec<Resolution>, String> {
     let region = state.region().ok_or("the region is not bootstrapped")?;
     let peer = pinned_member(state, from)?;
+
     let mut chain: Vec<Resolution> = Vec::new();
     while chain.len() < FIRST_RESOLUTIONS_MAX {
         let question = Question::ResolutionsAfter(chain.len() as u64);
@@ -166,6 +170,7 @@ pub(super) async fn chain_of(
         if page.is_empty() {
             break;
         }
+
         for bytes in page {
             let resolution = decode_resolution(&bytes).map_err(|error| error.to_string())?;
             let before = chain.last().map_or(&[][..], |before| &before.motion.members);
@@ -198,6 +203,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
     };
     let number = newest.number + 1;
     let digest = motion_digest(&region.cluster, number, motion);
+
     let mut consents = Vec::new();
     for member in motion.admitted(before) {
         let question = Question::Admission(Accept {
@@ -212,6 +218,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
             );
             CouncilError::Refused(text)
         };
+
         let response = if member.region == region.name {
             let signed = consent(state, shared.key_ring.as_ref(), number, motion);
             signed.map_err(|status| refused(status.message()))?
@@ -222,6 +229,7 @@ async fn consents(shared: &Shared, state: &State, motion: &Motion) -> Result<Vec
         if !response.refusal.is_empty() {
             return Err(refused(&response.refusal));
         }
+
         let signature = response.signature.try_into().ok();
         let fields = consent_fields(&region.cluster, &digest);
         let signature = signature.filter(|signature| is_signed_by(Some(member), &fields, signature));
@@ -244,6 +252,7 @@ async fn run_ballot(
     let Some(region) = state.region() else {
         return Err(CouncilError::Refused("the region is not bootstrapped".into()));
     };
+
     let mut proposer = Proposer::begin(state, &region.name, wanted, round);
     let mut signatures: BTreeMap<RegionName, [u8; 64]> = BTreeMap::new();
     loop {
@@ -255,6 +264,7 @@ async fn run_ballot(
                 return Ok(Attempt::Decided(Box::new(decided)));
             }
         };
+
         // Query this region first. Its log then prevents two of its leaders from proposing different values
         // in one ballot.
         let recipients = if missing.contains(&region.name) {
@@ -273,6 +283,7 @@ async fn run_ballot(
                 (region, response)
             });
         }
+
         let mut problems = Vec::new();
         let mut preempted = None;
         let mut progressed = false;
@@ -297,6 +308,7 @@ async fn run_ballot(
                 }
                 Err(problem) => problems.push(format!("{from}: {problem}")),
             }
+
             // Stop waiting once this phase has enough responses.
             let phase_is_complete = match proposer.clone().step() {
                 Step::RequestPromises(_) => votes,
@@ -307,6 +319,7 @@ async fn run_ballot(
                 break;
             }
         }
+
         if !progressed {
             return match preempted {
                 Some(round) => Ok(Attempt::Preempted(round)),
@@ -383,6 +396,7 @@ async fn request_from_own_region(
             Vec::new(),
         ));
     }
+
     let vote = VoteForMotion {
         number,
         ballot,
@@ -413,6 +427,7 @@ async fn request_from_peer(
     } else {
         Question::Prepare(Prepare { number, round })
     };
+
     let response = call(shared, state, member, question)
         .await
         .map_err(|error| error.to_string())?;
@@ -438,6 +453,7 @@ pub(crate) async fn call(
     if !is_known_as(state, member) {
         return Err(ReplicationError::Dial(not_paired.to_owned()));
     }
+
     let route = Route {
         cluster: own.cluster.clone(),
         from: incarnation_of_region(own),
@@ -524,6 +540,7 @@ async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), 
 async fn fetch_trusted(shared: &Shared, state: &State, from: &RegionName) -> Result<Vec<Resolution>, String> {
     let region = state.region().ok_or("the region is not bootstrapped")?;
     let peer = pinned_member(state, from)?;
+
     let mut before = state.council().to_vec();
     let mut previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
     let mut concerned = newest(state) > 0;
@@ -535,6 +552,7 @@ async fn fetch_trusted(shared: &Shared, state: &State, from: &RegionName) -> Res
         if page.is_empty() {
             break;
         }
+
         for bytes in page {
             let resolution = decode_resolution(&bytes).map_err(|error| error.to_string())?;
             if resolution.motion.previous != previous {
@@ -547,6 +565,7 @@ async fn fetch_trusted(shared: &Shared, state: &State, from: &RegionName) -> Res
             if let Some(reason) = state.reason_to_reject(&resolution) {
                 return Err(reason);
             }
+
             // A resolution that re-forms the council defines its own voters, so its signatures prove nothing
             // to others. Trust it only if this region signed it or a later resolution.
             concerned = (concerned && !resolution.motion.reforms_council())
@@ -559,6 +578,7 @@ async fn fetch_trusted(shared: &Shared, state: &State, from: &RegionName) -> Res
             break;
         }
     }
+
     if !concerned {
         return Ok(Vec::new());
     }

@@ -218,11 +218,13 @@ impl HeartbeatTask {
         let (leading, following) = self.shared.limits.heartbeat_interval;
         let mut last: Option<Instant> = None;
         let mut last_published = None;
+
         loop {
             let state = self.shared.region.state();
             let Some((peer, own)) = state.peer(&self.region).cloned().zip(state.region().cloned()) else {
                 break;
             };
+
             let leads = self.shared.region.leads();
             // A follower does not wait for its interval once the peer's members have changed or its endpoint
             // has failed, because forwarded requests go to the endpoint of the last heartbeat.
@@ -237,8 +239,10 @@ impl HeartbeatTask {
                 last_published = published;
                 self.exchange(&state, &own, &peer, leads, is_partner).await;
             }
+
             tokio::time::sleep(leading).await;
         }
+
         self.shared.heartbeats.forget(&self.region);
         // Reset the gauge, which would otherwise keep reporting the unpaired region as unreachable.
         PeerMetrics::of(&self.region).heartbeat(Duration::ZERO, None);
@@ -255,6 +259,7 @@ impl HeartbeatTask {
     ) {
         let sent_at = (self.shared.clock)();
         let response = self.send_heartbeat(peer, own).await;
+
         if let Ok(Some(response)) = &response
             && leads
             && !response.replaced_by.is_empty()
@@ -265,8 +270,10 @@ impl HeartbeatTask {
                 record_rollback_report(region, clock, state, &witness).await;
             }
         }
+
         let received = response.as_ref().ok().cloned().flatten();
         self.record_outcome(own, peer, response, leads).await;
+
         if let Some(response) = received
             && self.known.problem.is_none()
         {
@@ -278,6 +285,7 @@ impl HeartbeatTask {
                 record_coverage(&self.shared, peer, &response, sent_at).await;
             }
         }
+
         let superseded = self.shared.partners.superseded(&peer.name);
         self.log_position
             .save_superseded(self.shared.region.as_ref(), peer, superseded)
@@ -329,10 +337,12 @@ impl HeartbeatTask {
         if previous_incarnation != Some(peer.incarnation) {
             self.known.response = None;
         }
+
         match response {
             Ok(response) => self.record_response(own, peer, response, now).await,
             Err(error) => self.record_failure(&error, leads),
         }
+
         let connection = if self.known.problem.is_none() {
             self.connections.current()
         } else {
@@ -340,8 +350,10 @@ impl HeartbeatTask {
         };
         self.known.client = connection.map(|connection| connection.client.clone());
         self.known.endpoint = connection.map(|connection| connection.endpoint.clone());
+
         let offset_ms = self.known.response.map(|response| response.clock_offset_ms);
         PeerMetrics::of(&self.region).heartbeat(self.known.since.elapsed(), offset_ms);
+
         let has_recovered = had_problem && self.known.problem.is_none();
         self.known.recoveries += u64::from(has_recovered);
         self.shared.heartbeats.set(&self.region, self.known.clone());
@@ -361,6 +373,7 @@ impl HeartbeatTask {
         let silent_s = self.known.since.elapsed().as_secs();
         self.known.since = Instant::now();
         self.known.last_response_at = Some(now);
+
         let problem = response
             .as_ref()
             .and_then(|response| problem_with(response, own, peer));
@@ -374,6 +387,7 @@ impl HeartbeatTask {
         };
         self.known.rolled_back_incarnation = rollback.as_ref().map(|_| peer.incarnation);
         self.known.problem = problem.or(rollback);
+
         if let (Some(witness), Some(response)) = (&self.shared.witness, &response)
             && !response.trail_heads.is_empty()
         {
@@ -382,6 +396,7 @@ impl HeartbeatTask {
         if self.known.problem.is_none() {
             self.known.response = response.map(|response| decode_response(&response, now));
         }
+
         if self.known.silent {
             self.known.silent = false;
             tracing::info!(peer = %self.region, silent_s, "the peer region is reachable again");

@@ -174,6 +174,7 @@ impl Handle {
         let name = scope.qualified_name();
         let own = own_region(state)?;
         let _turn = self.shared.kmip_searches.acquire().await;
+
         let mut searches = JoinSet::new();
         let mut silent = Vec::new();
         for peer in state
@@ -187,6 +188,7 @@ impl Handle {
             let search = search.clone();
             searches.spawn(async move { (search_peer(&shared, &own, &peer, search).await, peer) });
         }
+
         let mut replies = Replies::default();
         let optional_until = Instant::now() + OPTIONAL_WAIT_MAX;
         loop {
@@ -207,6 +209,7 @@ impl Handle {
             let Some(next) = next else {
                 return Ok(replies);
             };
+
             match next.map_err(|_| Reason::GeneralFailure.because("the search was interrupted"))? {
                 (Ok(reply), peer) => {
                     silent.retain(|(region, _)| **region != peer.name);
@@ -320,6 +323,7 @@ pub(super) async fn record_coverage(
         sent_at,
         has_shipped_all: response.pending_records == Some(0),
     });
+
     let state = shared.region.state();
     let deadline = Instant::now() + shared.limits.heartbeat_timeout;
     if state.has_level(KMIP_QUORUM_LEVEL)

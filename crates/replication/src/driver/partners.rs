@@ -231,10 +231,12 @@ pub(super) async fn follow(
     proposes: bool,
 ) -> bool {
     let mut is_current = break_glass::examine(shared, peer, response).await.is_ok();
+
     let state = shared.region.state();
     if let Some(revocations) = &response.revocations {
         is_current &= !state.has_level(PEER_BLOCKS_LEVEL)
             || state.has_copies_of_blocks(peer, revocations.blocks_checksum);
+
         let latest = (shared.clock)().plus_days(DISABLE_AHEAD_DAYS_MAX);
         let missing: Vec<DisableLinkedKey> = revocations
             .disables
@@ -251,6 +253,7 @@ pub(super) async fn follow(
             }
         }
     }
+
     let has_made_up = is_current
         && shared.partners.update(&peer.name, |partner| partner.is_unchecked) == Some(true)
         && next_cursor(response).is_none()

@@ -55,6 +55,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
             if !differs || !may_copy(&shared, &state, peer) {
                 continue;
             }
+
             let copied = Box::pin(copy(&shared, &state, peer)).await;
             if copied.is_none() {
                 tracing::warn!(partner = %peer.name, "failed to copy the partner's aliases; will retry");
@@ -90,6 +91,7 @@ async fn fetch(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option
                 .await
         });
         let page = response.await?.revocations?.aliases;
+
         for (KeyName { account, key_id }, alias) in page.iter().filter_map(decode) {
             current.insert(PeerAlias {
                 region: peer.name.clone(),
@@ -98,6 +100,7 @@ async fn fetch(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option
                 key_id,
             });
         }
+
         after = page.get(ALIASES_PER_PAGE - 1).cloned();
         if after.is_none() {
             break;

@@ -80,10 +80,12 @@ impl PeerTask {
             let Some(peer) = state.peer(&self.region).cloned() else {
                 break;
             };
+
             self.count(&state);
             self.resume_if_recovered();
             self.launch(&state, &peer);
             self.publish_status();
+
             let next_poll = self.next_poll();
             tokio::select! {
                 () = cancel.cancelled() => break,
@@ -92,6 +94,7 @@ impl PeerTask {
                 () = tokio::time::sleep_until(next_poll) => {}
             }
         }
+
         PeerMetrics::of(&self.region).outbox_rows(0);
         self.shared.board.remove(&self.region);
     }
@@ -132,6 +135,7 @@ impl PeerTask {
             if keys.is_empty() {
                 return;
             }
+
             let connected = if self.shared.heartbeats.is_rolled_back(peer) {
                 Err(ReplicationError::RolledBack)
             } else {
@@ -145,6 +149,7 @@ impl PeerTask {
                     return;
                 }
             };
+
             let shared = Arc::clone(&self.shared);
             let sending = send_batch(
                 shared,
@@ -163,6 +168,7 @@ impl PeerTask {
     fn complete(&mut self, done: Result<(Id, BatchResult), JoinError>) {
         let now = Instant::now();
         let at = (self.shared.clock)();
+
         let (id, done) = match done {
             Ok((id, done)) => (id, Some(done)),
             Err(error) => (error.id(), None),
@@ -177,6 +183,7 @@ impl PeerTask {
             }
             return;
         };
+
         keys.retain(|key| !done.left_over.contains(key));
         for (key, result) in done.results {
             keys.retain(|other| *other != key);
@@ -186,6 +193,7 @@ impl PeerTask {
             self.record_result(key, RecordResult::Untried, now, at);
         }
         self.schedule.put_back(done.left_over);
+
         match done.call {
             Some(Ok(took)) => {
                 self.window.record_success(took, &self.shared.limits);
@@ -236,6 +244,7 @@ impl PeerTask {
             return;
         }
         self.counted_at = Some(now);
+
         let mut rows = 0_u64;
         let mut oldest = None::<Timestamp>;
         for row in state.outbox_of(&self.region, None) {
@@ -245,10 +254,12 @@ impl PeerTask {
         self.entry.status.outbox_rows = rows;
         self.entry.status.oldest_dirty = oldest;
         self.entry.status.pending_since = self.lag.update(state, &self.region);
+
         let clock = (self.shared.clock)();
         self.schedule.is_log_time_stopped = clock.0.abs_diff(state.log_time().0) > LOG_TIME_OFFSET_MS_MAX;
         let retry = next_retry(state, &self.region);
         self.entry.wants_pulse = retry.is_some_and(|at| state.log_time() < at && at <= clock);
+
         let failures = self.schedule.failures().take(RECORD_FAILURES_MAX);
         let failures = failures.map(|(key, failure)| (*key, failure.clone()));
         self.entry.record_failures = Arc::new(failures.collect());

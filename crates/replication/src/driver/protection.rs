@@ -20,6 +20,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
     let mut scanned_at = Instant::now();
     loop {
         sleep(shared.limits.poll_interval).await;
+
         let state = shared.region.state();
         let accounts: Vec<_> = state.protected_accounts().cloned().collect();
         let is_unused = accounts.is_empty() && state.generation() == 0;
@@ -27,6 +28,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
             settled = None;
             continue;
         }
+
         let may_convert = may_convert(&shared, &state);
         let inputs = Some((
             accounts,
@@ -37,6 +39,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
         if settled == inputs && scanned_at.elapsed() < idle_scan_interval(&state) {
             continue;
         }
+
         let scan = move || -> Vec<_> {
             let due = state
                 .keys()
@@ -46,6 +49,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
         let keys = tokio::task::spawn_blocking(scan).await.unwrap_or_default();
         settled = if keys.is_empty() { inputs } else { None };
         scanned_at = Instant::now();
+
         for batch in keys.chunks(KEYS_PER_SETTLEMENT_MAX) {
             while has_backlog(&shared) {
                 sleep(BACKLOG_PAUSE).await;
@@ -53,6 +57,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
             if !shared.region.leads() || may_convert != self::may_convert(&shared, &shared.region.state()) {
                 break;
             }
+
             let command = Command::ProtectKeys(ProtectKeys { keys: batch.to_vec() });
             if let Err(error) = propose(&shared, command, Instant::now() + shared.limits.region_timeout).await
             {

@@ -55,6 +55,7 @@ pub(crate) async fn send_batch(
         call: Some(Err(error)),
         connection,
     };
+
     let heartbeat = shared.heartbeats.of(&peer.name);
     let peer_level = heartbeat.and_then(|heartbeat| heartbeat.feature_level());
     let building = {
@@ -81,6 +82,7 @@ pub(crate) async fn send_batch(
             ));
         }
     };
+
     let Batch {
         request,
         shipped,
@@ -95,6 +97,7 @@ pub(crate) async fn send_batch(
             connection,
         };
     }
+
     PeerMetrics::of(&peer.name).sent(request.shipments.len());
     // A record cannot be split, so it may exceed the size that suits the link.
     let timeout =
@@ -115,6 +118,7 @@ pub(crate) async fn send_batch(
             Err(error)
         }
     };
+
     BatchResult {
         results,
         left_over,

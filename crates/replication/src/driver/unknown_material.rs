@@ -38,6 +38,7 @@ impl Handle {
         let Some((clients, own)) = clients.zip(shared.region.state().region().cloned()) else {
             return false;
         };
+
         let request = pb::GreetRequest {
             incarnation: own.incarnation.0.to_vec(),
             key: Some(encode_key_name(key)),
@@ -51,6 +52,7 @@ impl Handle {
                 let request = request.clone();
                 calls.spawn(async move { client.greet(request).await });
             }
+
             while let Some(response) = calls.join_next().await {
                 if !matches!(response, Ok(Ok(response)) if response.get_ref().lacks_material) {
                     return false;
@@ -58,6 +60,7 @@ impl Handle {
             }
             true
         };
+
         tokio::time::timeout(wait_max.min(shared.limits.heartbeat_timeout), all_lack)
             .await
             .unwrap_or(false)

@@ -167,6 +167,7 @@ impl Call {
                 Ok(command) => command,
                 Err(outcome) => break (state, outcome),
             };
+
             let applied = self.region.propose(self.proposal(command), self.deadline).await?;
             state = self.region.state_at(applied.log_index, self.deadline).await?;
             match applied.reply {
@@ -174,6 +175,8 @@ impl Call {
                 Err(KmsError::StaleGuard) if openings < OPENINGS_MAX => openings += 1,
                 Err(refusal) => return Err(ReplicationError::Region(refusal.to_string())),
             }
+
+            // The command's guard was stale, so evaluate the shipment again against the newer state.
             let opening = {
                 let call = Arc::clone(&self);
                 let state = state.clone();
@@ -185,6 +188,7 @@ impl Call {
             })?;
         };
         PeerMetrics::of(&self.peer.name).received(outcome_name(&outcome));
+
         let receipt = any_receipt(&state, &shipment, outcome).ok_or(UNEXPECTED_REPLY)?;
         let reseal = HpkeReseal::new(&state, self.key_ring.as_ref());
         let signed = receipt.with_yield_signed(&state, &self.peer.name, |key, from, to| {

@@ -37,6 +37,7 @@ impl Receiver {
             round,
             region: peer.name.clone(),
         };
+
         let command = match question {
             Some(Question::ResolutionsAfter(number)) => return Ok(resolutions_after(&state, number)),
             Some(Question::Prepare(prepare)) => Command::PledgeBallot(PledgeBallot {
@@ -69,6 +70,7 @@ impl Receiver {
             }
             None => return Err(Status::invalid_argument("the council request is empty")),
         };
+
         self.commit_promise_or_vote(&state, command, deadline).await
     }
 
@@ -82,6 +84,7 @@ impl Receiver {
         let proposal = Proposal::internal((self.clock)(), command.clone());
         let applied = self.region.propose(proposal, deadline).await;
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;
+
         match applied.reply {
             Ok(Reply::Council(response)) => {
                 let signature = match (&response, &command) {
@@ -111,6 +114,7 @@ impl Receiver {
     ) -> Result<pb::CouncilResponse, Status> {
         let resolution =
             decode_resolution(bytes).map_err(|error| Status::invalid_argument(error.to_string()))?;
+
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let region = Self::bootstrapped(state)?;
         let before = state.council();
@@ -118,12 +122,14 @@ impl Receiver {
         if !concerned || resolution.number != newest + 1 {
             return Ok(pb::CouncilResponse::default());
         }
+
         if let Err(problem) = verify(&region.cluster, before, &resolution) {
             return Ok(refusal(&problem));
         }
         if let Some(reason) = state.reason_to_reject(&resolution) {
             return Ok(refusal(&reason));
         }
+
         let proposal = Proposal::internal((self.clock)(), Command::AdoptResolution(Box::new(resolution)));
         let applied = self.region.propose(proposal, deadline).await;
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;

@@ -36,6 +36,7 @@ impl Receiver {
         let peer = pinned_region(&state, identity)?;
         let region = Arc::clone(Self::bootstrapped(&state)?);
         let message = request.get_ref();
+
         let position = LogPosition::of(self.region.as_ref());
         if let Some(known) = &message.known_position
             && message.known_incarnation == region.incarnation.0
@@ -44,9 +45,11 @@ impl Receiver {
             let witness = rollback_reporter(&state, &peer.name, known);
             record_rollback_report(self.region.as_ref(), &self.clock, &state, witness).await;
         }
+
         if let Err(error) = self.store_endpoints(&state, &peer, message, deadline).await {
             tracing::warn!(peer = %peer.name, %error, "failed to record the peer region's endpoints");
         }
+
         let replaced_by = state.replaced_by(&peer.name, &message.incarnation);
         let sought =
             decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
@@ -57,6 +60,7 @@ impl Receiver {
             ),
             _ => None,
         };
+
         let reports_coverage =
             state.has_level(KMIP_QUORUM_LEVEL) && message.kmip_search.is_none() && state.shares_with(&peer);
         let kmip_coverage = if reports_coverage {
@@ -64,6 +68,7 @@ impl Receiver {
         } else {
             Vec::new()
         };
+
         Ok(pb::GreetResponse {
             kmip_matches,
             revocation_lists: missing_revocation_lists(&state, message),

@@ -60,6 +60,7 @@ fn find_matches(
     if search.locate.len() > kms_kmip::REQUEST_BYTES_MAX {
         return None;
     }
+
     let state = scope.state;
     let count = search.count as usize;
     let payload = Item::decode(&search.locate).ok()?;
@@ -70,6 +71,7 @@ fn find_matches(
     } else {
         found.extend(remaining.take(SPARE_MATCHES + 1));
     }
+
     let is_shared = |key: &Key| key.is_shared_with(&peer.name) && !state.is_lost(&peer.name);
     let describe = |key: &&Key| {
         let found = KmipMatch::of(key);
@@ -82,6 +84,7 @@ fn find_matches(
             is_shared: is_shared(key),
         }
     };
+
     let mut objects = Vec::new();
     let mut bytes = 0;
     for object in found.iter().take(count + SPARE_MATCHES).map(describe) {
@@ -91,6 +94,7 @@ fn find_matches(
         }
         objects.push(object);
     }
+
     let coverage = state.kmip_coverage_in(&scope.qualified_name()).into_iter();
     let wanted = found
         .first()

@@ -150,13 +150,16 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
             () = cancel.cancelled() => return,
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
+
         let state = shared.region.state();
         if state.generation() == 0 || !shared.region.leads() {
             failover.waiting = None;
             continue;
         }
+
         lift_fence(&shared, &state).await;
         record_returns(&shared, &state).await;
+
         let interval = scan_interval(&state);
         failover.settle_keys(&shared, &state, interval).await;
         failover.inherit_identities(&shared, &state, interval).await;
@@ -241,6 +244,7 @@ async fn record_returns(shared: &Shared, state: &State) {
         let heartbeat = shared.heartbeats.of(&loss.region);
         let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
         let response = response.and_then(|heartbeat| heartbeat.response);
+
         let newest = loss.resolutions.last().copied().unwrap_or(u64::MAX);
         let own = state.newest_resolution().map_or(0, |newest| newest.number);
         let has_returned = |response: HeartbeatResponse| {
@@ -249,6 +253,7 @@ async fn record_returns(shared: &Shared, state: &State) {
         if !response.is_some_and(has_returned) {
             continue;
         }
+
         let deadline = Instant::now() + shared.limits.region_timeout;
         let command = Command::NoteReturn(loss.region.clone());
         match propose(shared, command, deadline).await {

@@ -48,6 +48,7 @@ impl Handle {
         let state = self.shared.region.read(deadline).await;
         let state = state.map_err(|error| CouncilError::TooFewVotes(error.to_string()))?;
         let own = state.region().map(|region| region.name.clone());
+
         let mut outlook = FailoverPreview::default();
         let mut calls = JoinSet::new();
         let is_up =
@@ -60,6 +61,7 @@ impl Handle {
                 }
                 continue;
             }
+
             let shared = Arc::clone(&self.shared);
             let state = Arc::clone(&state);
             let lost = lost.to_vec();
@@ -68,6 +70,7 @@ impl Handle {
                 (member.region, copies)
             });
         }
+
         while let Some(Ok((region, copies))) = calls.join_next().await {
             match copies {
                 Ok(copies) => {
@@ -79,6 +82,7 @@ impl Handle {
                 Err(_) => outlook.silent.push(region),
             }
         }
+
         outlook.silent.sort();
         Ok(outlook)
     }

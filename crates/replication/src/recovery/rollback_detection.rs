@@ -107,6 +107,7 @@ pub(crate) fn rollback_reporter<'a>(
     if !state.has_level(SIGNED_ROLLBACK_LEVEL) {
         return from;
     }
+
     let signature = shown.signature.as_slice().try_into().ok().map(Signature);
     let signer = state.region().zip(signature).filter(|(own, signature)| {
         let key = RegionVerifyingKey::from_bytes(own.signing_public);
