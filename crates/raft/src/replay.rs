@@ -99,6 +99,7 @@ pub fn surviving_state(disk: &DataFolder) -> Result<Replay, StorageError> {
         last: AppliedId { term: 0, index: 0 },
         members: encode_meta(&StoredMembership::default()),
     };
+
     let mut next = 0;
     if let Some(reader) = snapshots.read_current()? {
         let meta = meta_of(reader.info()).map_err(|error| StorageError::Corrupt(error.to_string()))?;
@@ -110,6 +111,7 @@ pub fn surviving_state(disk: &DataFolder) -> Result<Replay, StorageError> {
         replay.members = encode_meta(&meta.last_membership);
         (replay.state, replay.hash) = read_state(reader)?;
     }
+
     loop {
         let records = disk.log().read_blocking(next..u64::MAX, READ_BYTES_MAX)?;
         if records.is_empty() {

@@ -153,6 +153,7 @@ impl StateMachine {
             self.term_began_at = Some(index);
         }
         self.applied = Some(entry.log_id);
+
         let reply = match entry.payload {
             Payload::Blank => None,
             Payload::Membership(membership) => {
@@ -170,9 +171,11 @@ impl StateMachine {
                 if !proposal.command.is_bookkeeping() {
                     self.last_change_index = index;
                 }
+
                 let applied = self.state.apply(index, &proposal);
                 check_level_supported(&self.state, self.feature_level).map_err(unsupported_level)?;
                 self.hash_and_encode_changes(&applied.changes, &mut unwritten.changes);
+
                 let events = key_events(&self.state, &proposal, &applied.changes);
                 unwritten
                     .events
@@ -224,6 +227,7 @@ impl StateMachine {
             Ok((info, snapshot::read_state(reader)?))
         })
         .await?;
+
         let found = snapshot::meta_of(&info)?;
         if found.last_log_id != meta.last_log_id {
             let text = format!(
@@ -234,6 +238,7 @@ impl StateMachine {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         check_level_supported(&state, self.feature_level).map_err(unsupported_level)?;
+
         self.state = state;
         self.hash = hash;
         self.applied = found.last_log_id;

@@ -251,6 +251,7 @@ impl LocalNode {
             && refusal.boot_count == boot.count
             && refusal.boot_nonce[..] == boot.nonce[..];
         let Some(header) = &refusal.header else { return };
+
         let is_relevant = is_current_boot && refusal.seen_boot_count >= boot.count && header.node_id == from;
         let is_verified = if is_relevant && self.check_header_scope(header, 0).is_ok() {
             self.check_boot(header, Some(store_id)).await.is_ok()
@@ -264,6 +265,7 @@ impl LocalNode {
             );
             return;
         }
+
         let seen = refusal.seen_boot_count;
         let reason = format!("it has seen boot count {seen}, this disk is at {}", boot.count);
         tracing::error!(peer = from, %reason, "stopping the node because its data folder is an old copy");

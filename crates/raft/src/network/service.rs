@@ -257,6 +257,7 @@ impl RaftInternal for RaftService {
             .await?;
         let vote = vote_from_pb(message.vote.as_ref()).map_err(malformed)?;
         require_leader(caller, &vote)?;
+
         let membership = message
             .membership
             .as_ref()
@@ -265,6 +266,7 @@ impl RaftInternal for RaftService {
             last_log_id: message.last_log_id.as_ref().map(log_id_from_pb),
             last_membership: stored_membership_from_pb(membership).map_err(malformed)?,
         };
+
         let receiver = self.node.inbox.take(caller, &message.snapshot_name).await;
         let receiver = receiver
             .ok_or_else(|| Status::failed_precondition("the snapshot is incomplete: chunks are missing"))?;
@@ -272,6 +274,7 @@ impl RaftInternal for RaftService {
             meta,
             snapshot: SnapshotData::Received(receiver),
         };
+
         let installed = self
             .node
             .core

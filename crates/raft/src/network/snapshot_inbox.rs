@@ -61,16 +61,19 @@ impl SnapshotInbox {
             bytes: part.data,
             checksum: checksum.map_err(|_| io::Error::other("the chunk's checksum is not 32 bytes long"))?,
         };
+
         let mut place = self.incoming.lock().await;
         let arriving = |known: &mut Incoming| known.sender == sender && known.name == part.snapshot_name;
         let Some(mut incoming) = place.take_if(arriving) else {
             return Err(io::Error::other("no transfer of this snapshot is in progress"));
         };
+
         let taking = tokio::task::spawn_blocking(move || {
             let taken = incoming.receiver.accept(&chunk);
             (incoming, taken)
         });
         let (incoming, taken) = taking.await.map_err(io::Error::other)?;
+
         match taken {
             Ok(next) => {
                 *place = Some(incoming);

@@ -38,6 +38,7 @@ pub(super) async fn send(
     };
     let name = reader.info().name().to_owned();
     let last_log_id = snapshot.meta.last_log_id.as_ref().map(log_id_to_pb);
+
     let offer = pb::OfferSnapshotRequest {
         header: None,
         last_log_id,
@@ -45,6 +46,7 @@ pub(super) async fn send(
     };
     // The file stays open until the peer has installed the snapshot.
     let _reader = transfer(peer, reader, &offer).await?;
+
     let message = pb::InstallSnapshotRequest {
         header: peer.header(),
         vote: Some(vote_to_pb(&vote)),
@@ -80,6 +82,7 @@ async fn transfer(
                 send_chunk(peer, &offer.snapshot_name, chunk).await
             }
         };
+
         match progress {
             Ok(progress) => {
                 failures = 0;

@@ -163,6 +163,7 @@ impl CallerVerifier {
         if !names(&presented, node_id, store_id) || presented.nodes().count() > MEMBERS_MAX {
             return CallerStatus::Unknown;
         }
+
         let Some(known) = self.known().await else {
             return CallerStatus::Unknown;
         };
@@ -172,6 +173,7 @@ impl CallerVerifier {
         if index_of(&known.committed) >= index {
             return CallerStatus::Removed;
         }
+
         let Some(_guard) = QueryGuard::begin(&self.introducing, node_id) else {
             return CallerStatus::Unknown;
         };
@@ -179,6 +181,7 @@ impl CallerVerifier {
         if !matches!(status, CallerStatus::Member(_)) {
             return status;
         }
+
         tracing::info!(
             peer = node_id,
             membership = index,
@@ -206,6 +209,7 @@ impl CallerVerifier {
         let others = others.filter_map(|id| Some((*id, presented.get_node(id)?.clone())));
         // Older versions confirm a caller only for a membership strictly later than the given index.
         let mut reports = self.query_members(others.collect(), node_id, store_id, index.saturating_sub(1));
+
         let mut responded = BTreeSet::from([own_id, node_id]);
         let mut naming = BTreeSet::from([node_id]);
         while let Some(Ok((member_id, report))) = reports.join_next().await {
@@ -225,6 +229,7 @@ impl CallerVerifier {
                 break;
             }
         }
+
         if !is_quorum(presented.membership(), &responded) {
             return CallerStatus::Unknown;
         }
@@ -243,11 +248,13 @@ impl CallerVerifier {
         let members = membership.nodes().filter(|(id, _)| **id != own_id);
         let members: Vec<(NodeId, Member)> = members.map(|(id, member)| (*id, member.clone())).collect();
         let index = index_of(membership);
+
         let verifier = Arc::clone(self);
         tokio::spawn(async move {
             let Some(_guard) = QueryGuard::begin(&verifier.queries, node_id) else {
                 return;
             };
+
             let mut reports = verifier.query_members(members, node_id, store_id, index);
             let mut newest = index;
             let mut is_listed = false;
@@ -264,6 +271,7 @@ impl CallerVerifier {
                     _ => {}
                 }
             }
+
             if is_listed {
                 let mut confirmed = lock(&verifier.confirmed);
                 confirmed.retain(|_, until| *until > Instant::now());

@@ -73,6 +73,7 @@ pub(super) async fn probe_reads(core: Arc<Core>) {
             sleep_until(confirmed_at + PROBE_INTERVAL).await;
             continue;
         }
+
         // Even an overdue probe gets time to succeed, because the process may have been paused.
         // Consecutive probes share that time, or each of them would postpone the report.
         let began = *probing_since.get_or_insert(now);
@@ -82,6 +83,7 @@ pub(super) async fn probe_reads(core: Arc<Core>) {
             // The leader changed during the read.
             result = core.read(deadline).await;
         }
+
         match result {
             Ok(_) => continue,
             // A full queue throttles its callers. Turning them all away would overload the other nodes.
@@ -93,6 +95,7 @@ pub(super) async fn probe_reads(core: Arc<Core>) {
                 probing_since = None;
             }
         }
+
         // Some errors are immediate.
         sleep_until(deadline.min(now + PROBE_INTERVAL)).await;
     }

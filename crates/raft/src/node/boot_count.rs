@@ -45,6 +45,7 @@ async fn run(core: &Core, disk: &DataFolder) {
             if core.observed.stopped.borrow().is_some() {
                 return;
             }
+
             let now = Instant::now();
             let again_at = now + PAUSE;
             let wake_at = if now < raise_at {
@@ -54,6 +55,7 @@ async fn run(core: &Core, disk: &DataFolder) {
             };
             tokio::time::sleep_until(wake_at).await;
         }
+
         if let Err(error) = disk.raise_boot_count().await {
             // A failed write poisons the log, which also stops the node.
             tracing::error!(%error, "failed to raise the boot count");

@@ -82,6 +82,7 @@ impl Node {
             new.check_store_id(found.member.store_id)?;
             voters.insert(new.node_id, found.member);
         }
+
         for (node_id, member) in &voters {
             let verifiers = voters.iter().map(|(id, verifier)| (*id, verifier.clone()));
             core.verify_address_from(verifiers, *node_id, member).await?;

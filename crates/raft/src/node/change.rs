@@ -113,6 +113,7 @@ impl Core {
             let Some(change) = change else {
                 return Ok(log_id.map_or(0, |id| id.index));
             };
+
             let unchanged = Precondition::LastMembershipLogId {
                 last_membership_log_id: log_id,
             };
@@ -123,6 +124,7 @@ impl Core {
                 Ok(Ok(_)) => continue,
                 Ok(Err(error)) => error,
             };
+
             let reason = reason_to_retry(error)?;
             if Instant::now() + PAUSE >= deadline {
                 return Err(MembershipError::Refused(reason));
@@ -222,6 +224,7 @@ impl super::Node {
         let core = &self.inner.core;
         // Keep the lock forever, or this leader would complete the change.
         std::mem::forget(core.changing.lock().await);
+
         let membership = core.effective_membership().await.expect("the node runs");
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let remaining = voters.iter().copied().filter(|id| *id != node_id).collect();
@@ -230,10 +233,12 @@ impl super::Node {
             .map(|(id, member)| (*id, member.clone()))
             .collect();
         let half = Membership::new(vec![voters, remaining], nodes).expect("it has voters");
+
         let appended = core
             .raft
             .append_membership(half, crate::type_config::Payload::Blank, []);
         appended.await.expect("it is committed");
+
         let membership = core.effective_membership().await.expect("the node runs");
         membership.membership().get_joint_config().len()
     }

@@ -49,6 +49,7 @@ impl Node {
         let membership = Arc::clone(&core.observed.membership.borrow());
         let voters: Vec<NodeId> = membership.voter_ids().collect();
         let majority = voters.len() / 2 + 1;
+
         let mut calls = JoinSet::new();
         let mut readings = Vec::with_capacity(voters.len());
         for voter in &voters {
@@ -59,6 +60,7 @@ impl Node {
                 calls.spawn(read_clock(peer, timeout));
             }
         }
+
         let mut until = deadline;
         loop {
             if !voters.is_empty() && readings.len() >= majority {
@@ -70,6 +72,7 @@ impl Node {
                 Ok(None) | Err(_) => break,
             }
         }
+
         if voters.is_empty() || readings.len() < majority {
             let text = format!(
                 "no quorum of clock readings: got {} of {}",

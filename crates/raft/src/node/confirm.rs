@@ -151,6 +151,7 @@ impl Core {
         };
         let turn = self.confirmations.voter_turn.load(Ordering::Relaxed);
         let voter = *others.get(turn.checked_rem(others.len())?)?;
+
         let timeout = vote_timeout(deadline);
         let vote = self.vote_of(voter, timeout).await;
         let index = match vote {
@@ -160,6 +161,7 @@ impl Core {
             }
             None => None,
         };
+
         // Keep the same voter if the caller's deadline shortened its timeout.
         if index.is_none() && timeout == VOTE_TIMEOUT {
             self.confirmations.voter_turn.fetch_add(1, Ordering::Relaxed);

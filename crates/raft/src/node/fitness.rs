@@ -26,6 +26,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) async fn probe_members(core: Arc<Core>) {
     let mut tick = tokio::time::interval(PROBE_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut probes = FuturesUnordered::new();
     let mut in_flight = BTreeSet::new();
     while core.observed.stopped.borrow().is_none() {
@@ -76,6 +77,7 @@ pub(super) async fn resign_when_unfit(core: Arc<Core>) {
             core.resign(to, "the entries of this node do not reach a majority")
                 .await;
         }
+
         let Some(to) = core.fitter_voter() else {
             unfit_since = None;
             continue;
@@ -84,6 +86,7 @@ pub(super) async fn resign_when_unfit(core: Arc<Core>) {
         if since.elapsed() < core.settings.fault_limit() {
             continue;
         }
+
         unfit_since = None;
         let reason = match core.link_report() {
             report if report.slow_disk => "a disk of this node is slow or hangs",

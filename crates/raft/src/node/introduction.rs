@@ -25,11 +25,13 @@ pub(super) fn start(core: &Arc<Core>, cancel: CancellationToken) {
         let introducing = async {
             loop {
                 let unaware_members = core.local.reports.unaware_members().await;
+
                 let mut calls = JoinSet::new();
                 for node_id in unaware_members {
                     let core = Arc::clone(&core);
                     calls.spawn(async move { introduce(&core, node_id).await });
                 }
+
                 let results = calls.join_all().await;
                 if !results.into_iter().all(|accepted| accepted) {
                     tokio::time::sleep(PAUSE).await;

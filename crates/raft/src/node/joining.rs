@@ -65,12 +65,14 @@ impl Node {
         let mut tolerance = FailureTolerance::default();
         let mut last_matched = None;
         let mut progressed_at = Instant::now();
+
         loop {
             let (last, matched) = self.progress_of(node_id);
             let behind = last.saturating_sub(matched.unwrap_or(0));
             if matched.is_some_and(|matched| matched >= target) && behind <= LAG_ENTRIES_MAX {
                 return Ok(());
             }
+
             self.require_leader_role()?;
             if matched != last_matched {
                 last_matched = matched;
@@ -79,6 +81,7 @@ impl Node {
                 let response = tolerance.filter(self.probe_as_member(node_id).await);
                 response.map_err(|error| stays_learner(node_id, &error.to_string()))?;
             }
+
             if Instant::now() >= deadline {
                 let has = matched.unwrap_or(0);
                 let reason = format!("it is at log entry {has} of {last} and still replicating");

@@ -39,6 +39,7 @@ impl Node {
             return Ok(());
         }
         self.require_successor(to, deadline).await?;
+
         let core = &self.inner.core;
         let moving = async {
             let triggered = core.raft.trigger().transfer_leader(to).await;
@@ -49,6 +50,7 @@ impl Node {
                 .map(|_| ())
                 .map_err(|_| MembershipError::Fatal("the node is shutting down".to_owned()))
         };
+
         tokio::time::timeout_at(deadline, moving)
             .await
             .unwrap_or_else(|_| {
@@ -64,6 +66,7 @@ impl Node {
         let began = Instant::now();
         let until = deadline.min(began + self.lease() * LEASES_TO_BE_CONFIRMED);
         let last_index = core.last_log_index();
+
         loop {
             let behind = last_index.saturating_sub(core.matched_index(to));
             let usable = core.link_report().fitness().min(Fitness::PartlyConnected);
@@ -80,6 +83,7 @@ impl Node {
             } else {
                 return Ok(());
             };
+
             self.require_leader_role()?;
             if Instant::now() >= until {
                 return Err(MembershipError::Refused(format!(

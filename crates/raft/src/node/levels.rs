@@ -83,6 +83,7 @@ impl Node {
     pub async fn feature_levels(&self) -> Result<BTreeMap<NodeId, MemberLevel>, String> {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
+
         let mut levels = BTreeMap::new();
         let mut calls = JoinSet::new();
         for (node_id, _) in membership.nodes() {
@@ -96,6 +97,7 @@ impl Node {
                 calls.spawn(async move { (peer.node_id(), peer.identify(RESPONSE_TIMEOUT).await) });
             }
         }
+
         while let Some(response) = calls.join_next().await {
             let (node_id, response) = response.map_err(|error| error.to_string())?;
             let response = response.map_err(|error| {

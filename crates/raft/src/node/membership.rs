@@ -57,10 +57,12 @@ impl Node {
         let core = &self.inner.core;
         let node_id = new.node_id;
         let membership = core.settled_membership(deadline).await?;
+
         let root_key = core.required_root_key();
         let member = self.member_to_add(new, &membership, deadline).await?;
         core.change(&Goal::Learner(node_id, member), deadline).await?;
         core.check_root_key_unchanged(node_id, root_key)?;
+
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         if !voters.contains(&node_id) {
             self.wait_until_caught_up(node_id, deadline).await?;
@@ -68,6 +70,7 @@ impl Node {
             grown.insert(node_id);
             self.require_quorum_of(&[voters, grown], deadline).await?;
         }
+
         let voter_since = core.change(&Goal::Voter(node_id), deadline).await?;
         self.wait_until_applied(node_id, voter_since, deadline).await
     }
@@ -83,6 +86,7 @@ impl Node {
         if node_id == 0 {
             return Err(MembershipError::Refused("node ids start at 1".to_owned()));
         }
+
         let known = membership.get_node(&node_id);
         let removed = removed_from(membership.membership());
         if let (None, Some(store_id)) = (known, removed.get(&node_id)) {
@@ -92,6 +96,7 @@ impl Node {
                  data folder"
             )));
         }
+
         let found = core.identify(node_id, &new.address, deadline).await;
         let found = found.map_err(MembershipError::Refused)?;
         if let Some(problem) = found.other_root_key {
@@ -99,6 +104,7 @@ impl Node {
         }
         levels::check_level_supported(&self.view().state, found.feature_level)
             .map_err(|problem| MembershipError::Refused(format!("node {node_id} is too old: {problem}")))?;
+
         let member = found.member;
         new.check_store_id(member.store_id)
             .map_err(MembershipError::Refused)?;
@@ -112,6 +118,7 @@ impl Node {
                 member.store_id
             )));
         }
+
         self.verify_address_from_members(node_id, &member, membership)
             .await?;
         Ok(Member { removed, ..member })
@@ -176,11 +183,13 @@ impl Node {
         self.require_leader(deadline).await?;
         let core = &self.inner.core;
         let node_id = moved.node_id;
+
         let membership = core.settled_membership(deadline).await?;
         let known = member_of(&membership, node_id)?;
         moved
             .check_store_id(known.store_id)
             .map_err(MembershipError::Refused)?;
+
         let found = core.identify(node_id, &moved.address, deadline).await;
         let found = found.map_err(MembershipError::Refused)?.member;
         if found.store_id != known.store_id {
@@ -191,6 +200,7 @@ impl Node {
         }
         self.verify_address_from_members(node_id, &found, &membership)
             .await?;
+
         let goal = Goal::Address(node_id, moved.address.clone());
         core.change(&goal, deadline).await.map(drop)
     }

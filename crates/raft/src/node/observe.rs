@@ -48,6 +48,7 @@ pub(crate) fn observe(
     let (leadership, leadership_rx) = watch::channel(leadership_of(&first));
     let (membership, membership_rx) = watch::channel(Arc::clone(&first.membership_config));
     let (stopped, stopped_rx) = watch::channel(None);
+
     tokio::spawn(async move {
         loop {
             let now = metrics.borrow_watched().clone();
@@ -61,6 +62,7 @@ pub(crate) fn observe(
                 }
                 changed
             });
+
             let superseded_by = superseded.borrow().clone();
             let fatal = now.running_state.as_ref().err().map(describe::fatal);
             if let Some(reason) = superseded_by.clone().or(fatal) {
@@ -79,6 +81,7 @@ pub(crate) fn observe(
                 }
                 return;
             }
+
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() {
                     stopped.send_replace(Some("the Raft core has stopped".to_owned()));
@@ -89,6 +92,7 @@ pub(crate) fn observe(
             }
         }
     });
+
     Observed {
         leadership: leadership_rx,
         membership: membership_rx,

@@ -59,6 +59,7 @@ impl Node {
     async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
         let stopped = |error| MembershipError::Fatal(describe::fatal(&error));
+
         let mut triggered_at: Option<Instant> = None;
         while raft
             .metrics()
@@ -79,6 +80,7 @@ impl Node {
             }
             tokio::time::sleep(POLL).await;
         }
+
         raft.trigger().purge_log(upto).await.map_err(stopped)?;
         let deadline = deadline.min(Instant::now() + PURGE_TIMEOUT);
         while self.status().purged_index < Some(upto) && Instant::now() < deadline {

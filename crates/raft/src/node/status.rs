@@ -82,6 +82,7 @@ impl Node {
         let metrics = core.raft.metrics().borrow_watched().clone();
         let view = self.view();
         let stopped = core.observed.stopped.borrow().clone();
+
         let membership = &metrics.membership_config;
         let voters: Vec<NodeId> = membership.voter_ids().collect();
         let matched = |id: &NodeId| metrics.replication.as_ref()?.get(id).copied().flatten();
@@ -97,6 +98,7 @@ impl Node {
             matched_index: matched(node_id).map(|id| id.index),
             last_heard_ms: heard(node_id),
         });
+
         let snapshot = self.inner.snapshots.current();
         NodeStatus {
             node_id: self.node_id(),

@@ -24,6 +24,7 @@ pub(crate) fn recover(
         loader.add(decode_row(value).map_err(|error| error.to_string())?);
         Ok(())
     });
+
     if let ImageOutcome::Usable(meta) = outcome {
         let recovered = Recovered {
             state: finish_loading(loader)?,
@@ -34,6 +35,7 @@ pub(crate) fn recover(
         };
         return Ok((recovered, image));
     }
+
     drop(loader);
     Ok((load_snapshot(snapshots)?, image))
 }
@@ -48,6 +50,7 @@ fn load_snapshot(snapshots: &SnapshotStore) -> Result<Recovered, StorageError> {
             membership: StoredMembership::default(),
         });
     };
+
     let meta = meta_of(reader.info()).map_err(|error| StorageError::Corrupt(error.to_string()))?;
     let (state, hash) = read_state(reader)?;
     Ok(Recovered {

@@ -171,10 +171,12 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 snapshot: SnapshotData::Nothing,
             });
         };
+
         // A list of the rows retains only those that change meanwhile. The state would also retain every node
         // of its maps and indexes that a write copies.
         let state = std::mem::take(&mut self.state);
         let mut rows: Vec<Row> = blocking(move || Ok(state.rows().collect())).await?;
+
         let mut has_warned = false;
         loop {
             match self.build(applied, &mut rows).await? {
@@ -195,6 +197,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 Err(error) => return Err(error.into()),
             }
         }
+
         let kept = current(&self.store).await?;
         Ok(kept.unwrap_or_else(|| RaftSnapshot {
             meta: SnapshotMeta::default(),
@@ -211,6 +214,7 @@ impl Builder {
         let hash = self.hash;
         let all = std::mem::take(rows);
         let meta = encode_meta(&self.membership);
+
         let building = tokio::task::spawn_blocking(move || {
             let pause = pause_for(all.len());
             let encoded = all.iter().enumerate().map(|(at, row)| {
@@ -223,6 +227,7 @@ impl Builder {
             // Freeing millions of rows would stall an async worker, so it happens on this thread.
             built.map(drop).map_err(|error| (error, all))
         });
+
         let built = building.await.map_err(io::Error::other)?;
         Ok(built.map_err(|(error, all)| {
             *rows = all;

@@ -53,10 +53,12 @@ async fn append_batches(raft: RaftHandle, mut waiting: mpsc::Receiver<Waiting>, 
         if batch.is_empty() {
             continue;
         }
+
         let (proposals, callers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
         let Ok(mut results) = raft.client_write_many(proposals, WriteOption::default()).await else {
             return;
         };
+
         let replying = tokio::spawn(async move {
             for caller in callers {
                 let Some(Ok(result)) = results.next().await else {

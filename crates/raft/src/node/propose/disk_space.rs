@@ -55,6 +55,7 @@ impl Core {
         if disks.values().all(Option::is_none) {
             return Ok(());
         }
+
         let majority = writable_by_majority(&self.observed.membership.borrow(), &disks);
         let own = writable_on(disks.get(&own_id));
         // Full disks use up their reserves at about the same rate, so a transfer among them gains nothing
@@ -68,6 +69,7 @@ impl Core {
                 ))));
             }
         }
+
         let accepted = match majority {
             Writable::Everything => return Ok(()),
             _ if majority >= self.space_needed(proposal) => return Ok(()),
