@@ -191,18 +191,22 @@ impl DataFolder {
             database,
             reserve,
         } = opened;
+
         for folder in [SNAPSHOT_FOLDER, IMAGE_FOLDER] {
             let folder = path.join(folder);
             fs::create_dir_all(&folder)
                 .map_err(StorageError::io(format!("cannot create {}", folder.display())))?;
         }
         sync_folder(path)?;
+
         let cipher = Arc::new(StorageCipher::new(storage_key, identity.node_id));
         let refiller = ReserveRefiller::start(&reserve)?;
         let log = LogStore::start(database, Arc::clone(&cipher), options, reserve)?;
+
         superseded::refuse_superseded(&log)?;
         let boot = BootCounter::open(&log)?;
         let peers = PeerTable::open(&log)?;
+
         Ok(Self {
             path: path.to_owned(),
             identity: identity.clone(),

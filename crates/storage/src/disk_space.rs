@@ -182,6 +182,7 @@ impl Reserve {
         if bytes_max == 0 {
             return Ok(reserve);
         }
+
         let path = folder.join(RESERVE_FILE);
         let cannot = || StorageError::io(format!("cannot open {}", path.display()));
         let file = File::options()
@@ -191,11 +192,13 @@ impl Reserve {
             .mode(0o600)
             .open(&path)
             .map_err(cannot())?;
+
         let found = file.metadata().map_err(cannot())?;
         // If the folder was copied, the file may now be sparse and reserve nothing.
         let is_real = found.blocks() * 512 >= found.len();
         let held = if is_real { found.len().min(bytes_max) } else { 0 };
         file.set_len(held).map_err(cannot())?;
+
         reserve.held_bytes.store(held, Ordering::Relaxed);
         *reserve.lock() = Some(file);
         reserve.refill();
@@ -303,6 +306,7 @@ impl Reserve {
         if held == 0 {
             return false;
         }
+
         let left = held.saturating_sub(bytes);
         if let Err(error) = file.set_len(left) {
             tracing::error!(%error, folder = %self.folder.display(), "cannot release reserved disk space");

@@ -105,10 +105,12 @@ impl LogStore {
                 bytes_max,
             });
         }
+
         shared.wait_for_queue_space().await;
         let mut state = shared.lock();
         state.check_usable()?;
         state.view.check_follows(&records)?;
+
         let bytes = records.iter().map(LogRecord::size_bytes).sum();
         let callback: FlushCallback = Box::new(on_flushed);
         let sequence = state.push(
@@ -119,6 +121,7 @@ impl LogStore {
             bytes,
         );
         state.view.append(records, sequence);
+
         drop(state);
         shared.wake_writer();
         Ok(())

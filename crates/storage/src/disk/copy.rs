@@ -28,6 +28,7 @@ impl DataFolder {
         }
         let _survivor_lock = lock_read_only(survivor)?;
         refuse_unfinished_restore(survivor)?;
+
         let cannot = || {
             StorageError::io(format!(
                 "cannot copy {} to {}",
@@ -41,6 +42,7 @@ impl DataFolder {
         let snapshots = copy.join(SNAPSHOT_FOLDER);
         fs::create_dir_all(&snapshots).map_err(cannot())?;
         restrict_to_owner(copy)?;
+
         fs::copy(survivor.join(LOG_FILE), copy.join(LOG_FILE)).map_err(cannot())?;
         if let Ok(files) = fs::read_dir(survivor.join(SNAPSHOT_FOLDER)) {
             for file in files {
@@ -48,6 +50,7 @@ impl DataFolder {
                 fs::copy(file.path(), snapshots.join(file.file_name())).map_err(cannot())?;
             }
         }
+
         let lock = acquire_lock(copy)?;
         let owner = format::owner_of(copy)?;
         Self::open_locked(copy, &owner, root_key, options, lock)

@@ -70,6 +70,7 @@ pub(super) fn format(
             unfinished.display()
         )))?;
     }
+
     let mut store_id = StoreId([0; 16]);
     let mut storage_key = Zeroizing::new([0u8; 32]);
     random::fill(&mut store_id.0);
@@ -85,11 +86,13 @@ pub(super) fn format(
         wrapped_storage_key,
         other_wrapped_storage_keys: Vec::new(),
     };
+
     let database = table::open_database(&unfinished, FORMATTING_CACHE_BYTES, &Reserve::none(path))?;
     table::create_tables(&database)?;
     write_identity_row(&database, &row)?;
     write_clear(&database, ROW_FORMAT, &DATA_FORMAT_VERSION.to_be_bytes())?;
     drop(database);
+
     let complete = path.join(LOG_FILE);
     fs::rename(&unfinished, &complete).map_err(StorageError::io(format!(
         "cannot rename to {}",

@@ -160,6 +160,7 @@ impl PeerTable {
             .unwrap_or_else(PoisonError::into_inner)
             .get(&node_id)
             .copied();
+
         let found = presence.store_id;
         let refused = |expected| PeerRefused::OtherStore {
             node_id,
@@ -171,6 +172,7 @@ impl PeerTable {
         {
             return Err(refused(expected));
         }
+
         let Some(known) = known else { return Ok(true) };
         if known.store_id != found {
             // Only the membership can assign a new store id to a node.
@@ -180,6 +182,7 @@ impl PeerTable {
                 Err(refused(known.store_id))
             };
         }
+
         if presence.boot_count < known.boot_count {
             return Err(PeerRefused::OlderBoot {
                 node_id,

@@ -126,11 +126,13 @@ impl Journal {
         let digest = RandomState::new();
         let mut hash = StateHash::default();
         let mut batch = ImageChanges::default();
+
         for number in (0..self.chunks).rev() {
             let chunk = self.read(&number.to_be_bytes(), "an image chunk")?;
             let chunk = chunk.ok_or_else(|| format!("chunk {number} is missing"))?;
             self.stored_bytes += stored_bytes(&chunk);
             let changes = changes::decode(&chunk).ok_or_else(|| format!("chunk {number} is malformed"))?;
+
             for change in changes.into_iter().rev() {
                 let row = digest.hash_one(change.key);
                 let is_newest = if change.is_creation {
@@ -143,6 +145,7 @@ impl Journal {
                     batch.push(change.key, None, change.value);
                 }
             }
+
             if batch.encoded_bytes() >= READ_BATCH_BYTES || number == 0 {
                 self.grow(batch.growth_bytes());
                 let full = std::mem::take(&mut batch);

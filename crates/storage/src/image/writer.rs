@@ -90,6 +90,7 @@ impl Shared {
     pub(super) fn persist(&self, batch: ImageBatch) {
         let bytes = size_bytes(&batch);
         let too_large = batch.changes.largest_row_bytes() > self.options.row_bytes_max;
+
         let mut state = self.lock();
         if state.mode != Mode::Following {
             return;
@@ -110,6 +111,7 @@ impl Shared {
             state.reset(Mode::NeedsRebuild);
             return;
         }
+
         // The writer waits without a timeout only while it has nothing to do.
         let was_idle = state.is_idle();
         state.queue_bytes += bytes;
@@ -370,6 +372,7 @@ fn write_all(
         if changes.largest_row_bytes() > shared.options.row_bytes_max {
             return Err(Failure::off("a row is too large for the image".to_owned()));
         }
+
         if changes.encoded_bytes() >= WRITE_BATCH_BYTES {
             if !shared.is_current(generation) {
                 return Ok(());
@@ -383,9 +386,11 @@ fn write_all(
             image.append(&full).map_err(Failure::rebuild)?;
         }
     }
+
     image.append(&changes).map_err(Failure::rebuild)?;
     image.write_head(meta).map_err(Failure::rebuild)?;
     image.close().map_err(Failure::rebuild)?;
+
     shared.lock().rebuild_free_bytes_min = FREE_BYTES_MIN;
     shared.record_write(generation, meta.applied.index, true);
     tracing::info!(index = meta.applied.index, "finished rebuilding the state image");

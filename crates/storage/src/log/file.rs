@@ -54,12 +54,15 @@ impl LogFile {
     /// first.
     fn write_with_reserve(&self, offset: u64, data: &[u8], full: io::Error) -> io::Result<()> {
         let _alone = self.chunks.write().unwrap_or_else(PoisonError::into_inner);
+
+        // Extend the write to the chunk boundaries, with the bytes that the file already has there.
         let data_end = offset + data.len() as u64;
         let start = offset / CHUNK_BYTES * CHUNK_BYTES;
         let end = data_end
             .next_multiple_of(CHUNK_BYTES)
             .min(self.file.metadata()?.len())
             .max(data_end);
+
         let length = |from: u64, to: u64| usize::try_from(to - from).map_err(io::Error::other);
         let mut chunk = vec![0; length(start, end)?];
         let (before, rest) = chunk.split_at_mut(length(start, offset)?);
@@ -67,6 +70,7 @@ impl LogFile {
         self.file.read_exact_at(before, start)?;
         written.copy_from_slice(data);
         self.file.read_exact_at(after, data_end)?;
+
         let mut error = full;
         while self.reserve.release(end - start + SLACK_BYTES) {
             match self.reserve.calls().write(&self.file, &chunk, start) {

@@ -191,6 +191,7 @@ pub(super) fn read_entries(
     bytes_max: usize,
 ) -> Result<Vec<LogRecord>, StorageError> {
     let table = transaction.open_table(ENTRIES).map_err(StorageError::engine)?;
+
     let mut records = Vec::new();
     let mut bytes = 0usize;
     let mut expected = range.start;
@@ -199,6 +200,7 @@ pub(super) fn read_entries(
         if index.value() != expected {
             return Err(StorageError::Corrupt(format!("log entry {expected} is missing")));
         }
+
         let record = decrypt_entry(cipher, expected, value.value())?;
         bytes = bytes.saturating_add(record.payload.len());
         if bytes > bytes_max && !records.is_empty() {
@@ -207,6 +209,7 @@ pub(super) fn read_entries(
         records.push(record);
         expected += 1;
     }
+
     if expected < range.end {
         return Err(StorageError::Corrupt(format!("log entry {expected} is missing")));
     }

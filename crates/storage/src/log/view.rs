@@ -143,6 +143,7 @@ impl View {
             .front()
             .map_or(end, |entry| entry.record.index)
             .clamp(start, end);
+
         let mut memory = Vec::new();
         let mut bytes = 0usize;
         for index in memory_start..end {
@@ -155,6 +156,7 @@ impl View {
             }
             memory.push(record.clone());
         }
+
         Plan {
             disk: start..memory_start,
             memory,

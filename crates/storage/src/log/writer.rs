@@ -31,6 +31,7 @@ fn run(shared: &Shared) {
     let mut has_freed_pages = true;
     while let Some(batch) = shared.next_batch() {
         let flushed_before = *shared.flushed_index.borrow();
+
         let timed_commit = || {
             shared.commit_timer.time(|| {
                 let outcome = commit(shared, &batch, flushed_before)?;
@@ -46,6 +47,7 @@ fn run(shared: &Shared) {
         // redb may panic if its file is modified externally. Treat that as a failed commit.
         let committed = catch_unwind(AssertUnwindSafe(timed_commit))
             .unwrap_or_else(|_| Err(StorageError::Engine("panicked during a commit".to_owned())));
+
         match committed {
             Ok(outcome) => acknowledge(shared, batch, outcome),
             Err(error) => return fail(shared, batch, &error),
@@ -57,6 +59,7 @@ fn run(shared: &Shared) {
 fn acknowledge(shared: &Shared, batch: Vec<Queued>, outcome: Outcome) {
     let sequence = batch.last().map_or(0, |queued| queued.sequence);
     let bytes = batch.iter().map(|queued| queued.bytes).sum();
+
     // Publish the vote before notifying callers. Linearizable reads require a vote to be visible
     // by the time any node can rely on it.
     shared.batch_flushed(sequence, bytes, outcome.vote);
@@ -65,9 +68,11 @@ fn acknowledge(shared: &Shared, batch: Vec<Queued>, outcome: Outcome) {
         *index = outcome.flushed_index;
         changed
     });
+
     for waiter in batch.into_iter().filter_map(waiter_of) {
         waiter.send(Ok(()));
     }
+
     if let Some(mark) = outcome.purge_further {
         shared.purge_further(mark);
     }
@@ -124,6 +129,7 @@ fn write_batch(
             .fetch_sub(value.len() as u64, Ordering::Relaxed);
         false
     };
+
     let mut vote = None;
     let mut purge_further = None;
     for queued in batch {
@@ -165,6 +171,7 @@ fn write_batch(
             Operation::Flush { .. } => {}
         }
     }
+
     Ok(Outcome {
         vote,
         flushed_index,

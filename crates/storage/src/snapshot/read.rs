@@ -60,6 +60,7 @@ impl SnapshotReader {
         let file = File::open(path).map_err(cannot())?;
         let size_bytes = file.metadata().map_err(cannot())?.len();
         let mut file = BufReader::new(file);
+
         let mut preamble = [0; PREAMBLE_BYTES as usize];
         file.read_exact(&mut preamble).map_err(cannot())?;
         let (magic, version) = preamble.split_at(MAGIC.len());
@@ -76,6 +77,7 @@ impl SnapshotReader {
                 supported: SNAPSHOT_FORMAT_VERSION,
             });
         }
+
         let offsets = frame_offsets(&mut file, size_bytes)?;
         let mut reader = Self {
             file,
@@ -193,6 +195,7 @@ fn decode_trailer(plaintext: &[u8]) -> Result<Trailer, StorageError> {
 /// trailer.
 fn frame_offsets(file: &mut BufReader<File>, size_bytes: u64) -> Result<Vec<u64>, StorageError> {
     let cannot = || StorageError::io("cannot read the frames of the snapshot");
+
     let mut offsets = Vec::new();
     let mut offset = PREAMBLE_BYTES;
     while offset < size_bytes {
@@ -203,6 +206,7 @@ fn frame_offsets(file: &mut BufReader<File>, size_bytes: u64) -> Result<Vec<u64>
         offset += (FRAME_HEADER_BYTES + length) as u64;
         file.seek_relative(length as i64).map_err(cannot())?;
     }
+
     if offset != size_bytes || offsets.len() < 2 {
         return Err(StorageError::Corrupt("the snapshot file is truncated".to_owned()));
     }

@@ -56,12 +56,14 @@ impl SnapshotReceiver {
         if chunk.number != self.next || self.is_complete() {
             return Ok(self.next);
         }
+
         if SnapshotChunk::checksum_of(&chunk.bytes) != chunk.checksum {
             return Err(StorageError::Tampered(format!(
                 "chunk {} of a received snapshot",
                 chunk.number
             )));
         }
+
         let is_total_valid = chunk.total >= 2 && self.total.is_none_or(|total| total == chunk.total);
         if !is_total_valid {
             return Err(StorageError::Corrupt(
@@ -69,6 +71,7 @@ impl SnapshotReceiver {
             ));
         }
         self.total = Some(chunk.total);
+
         let store = self.store.clone();
         let bytes_max = store.shared.options.chunk_bytes_max.saturating_mul(2);
         if chunk.bytes.len() > bytes_max {
@@ -79,6 +82,7 @@ impl SnapshotReceiver {
                 bytes_max,
             });
         }
+
         match self.progress.take() {
             None => self.progress = Some(Self::start(&store, chunk)?.pause()),
             Some(progress) => {
@@ -95,6 +99,7 @@ impl SnapshotReceiver {
                 }
             }
         }
+
         self.next += 1;
         Ok(self.next)
     }
