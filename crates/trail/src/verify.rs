@@ -1,13 +1,15 @@
 //! Verifies trails. Each line is checked against its predecessor, the region's signatures, and the heads that
 //! other nodes have recorded.
 
+mod finish;
+mod notes;
 mod parts;
 
 use crate::changes::node_of;
 use crate::event::Note;
-use crate::former_nodes::{Absence, FormerNodes};
+use crate::former_nodes::FormerNodes;
 use crate::line::digest_of;
-use crate::{Checkpoint, Digest, Event, Head, Link, NOTE, link_of};
+use crate::{Checkpoint, Digest, Event, Link, NOTE, link_of};
 use parts::Parts;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -136,9 +138,55 @@ impl TrailProgress {
         Some(follows && digest == self.last)
     }
 
+    /// Starts the trail at its first line, which has no predecessor to compare with.
+    fn begin_at(&mut self, link: &Link) {
+        self.report.first = link.sequence;
+        self.report.first_ms = link.ms;
+        self.before_first = link.previous;
+    }
+
+    /// Returns the sequence number that the next line should have.
+    fn expected(&self) -> u64 {
+        self.report.last.saturating_add(1)
+    }
+
+    /// Returns the reason why a line is not the successor of the last one, or `None` if it is.
+    fn link_problem(&self, link: &Link) -> Option<String> {
+        let expected = self.expected();
+        if link.sequence > expected {
+            return Some(match link.sequence - expected {
+                1 => format!("line {expected} is missing before it"),
+                _ => format!("lines {expected} to {} are missing before it", link.sequence - 1),
+            });
+        }
+        if link.sequence < expected {
+            return Some(format!(
+                "this line is repeated or out of order: it follows line {}",
+                self.report.last
+            ));
+        }
+        if link.previous != self.last {
+            return Some("the line before it was changed".to_owned());
+        }
+        None
+    }
+
+    /// Makes a line the last one of the trail.
+    fn advance_to(&mut self, link: &Link, digest: Digest) {
+        self.report.last = link.sequence;
+        self.report.last_ms = link.ms;
+        self.last = digest;
+
+        if self.recent.len() >= RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(digest);
+    }
+
     /// Records a valid signature. It covers nothing if the signed line was not read.
     fn sign(&mut self, at: u64, checkpoint: &Checkpoint, is_trusted: impl Fn(&str) -> bool) {
-        let (head, key) = (&checkpoint.head, Digest(checkpoint.key.0).to_string());
+        let head = &checkpoint.head;
+        let key = Digest(checkpoint.key.0).to_string();
         let is_read = self.digest(head.sequence).is_some();
         if !is_trusted(&key) {
             self.signed_by_another.get_or_insert(at);
@@ -163,14 +211,13 @@ impl TrailProgress {
     /// Returns the first line that lacks a signature by the trusted key although it should have one, with the
     /// reason.
     fn first_unsigned(&self) -> Option<(u64, &'static str)> {
-        let overdue = self
-            .unsigned
-            .front()
-            .filter(|_| self.was_overdue || self.is_overdue());
-        let foreign = self
-            .signed_by_another
-            .map(|at| (at, "the signature was not made with the region's key"));
-        foreign.or(overdue.map(|(call, _)| (*call, "this line and all later ones are unsigned")))
+        if let Some(at) = self.signed_by_another {
+            return Some((at, "the signature was not made with the region's key"));
+        }
+
+        let (call, _) = self.unsigned.front()?;
+        let is_overdue = self.was_overdue || self.is_overdue();
+        is_overdue.then_some((*call, "this line and all later ones are unsigned"))
     }
 
     /// Returns the digest of a signed or recent line.
@@ -229,7 +276,8 @@ impl Verifier {
     /// Marks the end of a file. The next file may start with lines that this one has.
     pub fn end_file(&mut self) {
         for (trail, reading) in &mut self.trails {
-            if let Overlap::UpTo(sequence, _) = std::mem::replace(&mut reading.overlap, Overlap::Possible) {
+            let overlap = std::mem::replace(&mut reading.overlap, Overlap::Possible);
+            if let Overlap::UpTo(sequence, _) = overlap {
                 self.findings.push(Finding {
                     trail: trail.clone(),
                     sequence,
@@ -243,6 +291,26 @@ impl Verifier {
 
     /// Checks the next line, given without its newline.
     pub fn line(&mut self, line: &[u8]) {
+        let Some((link, event)) = self.parse(line) else {
+            return;
+        };
+        self.current = (event.aws_region.to_string(), link.node);
+        let digest = digest_of(line);
+
+        let is_repeated = self.check_overlap(&link, digest);
+        if is_repeated {
+            return;
+        }
+
+        self.extend_chain(&link, digest, &event);
+        if event.event_type == NOTE {
+            self.read_note(link.sequence, &event);
+        }
+        self.former.read_call(&event);
+    }
+
+    /// Parses a line, or reports why that is impossible.
+    fn parse<'l>(&mut self, line: &'l [u8]) -> Option<(Link, Event<'l>)> {
         let Some(link) = link_of(line) else {
             let after = self
                 .trails
@@ -250,74 +318,77 @@ impl Verifier {
                 .map_or(0, |reading| reading.report.last);
             let problem = "this is not an audit record".to_owned();
             self.add_finding(after.saturating_add(1), problem);
-            return;
+            return None;
         };
+
         let Ok(event) = serde_json::from_slice::<Event<'_>>(line) else {
             self.add_finding(link.sequence, "the record cannot be parsed".to_owned());
-            return;
+            return None;
         };
-        self.current = (event.aws_region.to_string(), link.node);
+        Some((link, event))
+    }
+
+    /// Returns whether the line lies in the overlap with the previous file, and reports if the files differ.
+    fn check_overlap(&mut self, link: &Link, digest: Digest) -> bool {
+        let Some(reading) = self.trails.get_mut(&self.current) else {
+            return false;
+        };
+        let Some(files_agree) = reading.repeats(link, digest) else {
+            return false;
+        };
+
+        if !files_agree {
+            self.add_finding(
+                link.sequence,
+                "the previous file has different lines up to here".to_owned(),
+            );
+        }
+        true
+    }
+
+    /// Checks a line against its predecessor, and makes it the trail's last line unless it is out of order.
+    fn extend_chain(&mut self, link: &Link, digest: Digest, event: &Event<'_>) {
         let is_first = !self.trails.contains_key(&self.current);
         let reading = self.trails.entry(self.current.clone()).or_default();
-        let digest = digest_of(line);
-        match reading.repeats(&link, digest) {
-            Some(true) => return,
-            Some(false) => {
-                return self.add_finding(
-                    link.sequence,
-                    "the previous file has different lines up to here".to_owned(),
-                );
-            }
-            None => {}
-        }
         reading.was_overdue |= reading.is_overdue();
-        let expected = reading.report.last.saturating_add(1);
+
+        let expected = reading.expected();
+        let jumps = match &mut self.parts {
+            Some(parts) => parts.take_jump(),
+            None => false,
+        };
         let mut problem = None;
-        let jumps = self.parts.as_mut().is_some_and(Parts::take_jump);
         if is_first {
-            reading.report.first = link.sequence;
-            reading.report.first_ms = link.ms;
-            reading.before_first = link.previous;
+            reading.begin_at(link);
         } else if jumps {
             reading.recent.clear();
             reading.unsigned.clear();
-        } else if link.sequence > expected {
-            problem = Some(match link.sequence - expected {
-                1 => format!("line {expected} is missing before it"),
-                _ => format!("lines {expected} to {} are missing before it", link.sequence - 1),
-            });
-            reading.recent.clear();
-        } else if link.sequence < expected {
-            problem = Some(format!(
-                "this line is repeated or out of order: it follows line {}",
-                reading.report.last
-            ));
-        } else if link.previous != reading.last {
-            problem = Some("the line before it was changed".to_owned());
-        }
-        if link.sequence >= expected || is_first || jumps {
-            reading.report.last = link.sequence;
-            reading.report.last_ms = link.ms;
-            reading.last = digest;
-            if reading.recent.len() >= RECENT_MAX {
-                reading.recent.pop_front();
+        } else {
+            problem = reading.link_problem(link);
+            if link.sequence > expected {
+                // Recent digests are found by their distance from the last line, so they cannot span a gap.
+                reading.recent.clear();
             }
-            reading.recent.push_back(digest);
+        }
+
+        if link.sequence >= expected || is_first || jumps {
+            reading.advance_to(link, digest);
+
             let heads = self.seen.get(&self.current);
-            if heads.is_some_and(|heads| heads.contains_key(&(link.sequence, digest))) {
+            let is_witnessed = heads.is_some_and(|heads| heads.contains_key(&(link.sequence, digest)));
+            if is_witnessed {
                 reading.signed.insert(link.sequence, digest);
             }
-            if event.event_type != NOTE || event.user_identity.is_some() {
+
+            let needs_signature = event.event_type != NOTE || event.user_identity.is_some();
+            if needs_signature {
                 reading.unsigned.push_back((link.sequence, link.ms));
             }
         }
+
         if let Some(problem) = problem {
             self.add_finding(link.sequence, problem);
         }
-        if event.event_type == NOTE {
-            self.note(link.sequence, &event);
-        }
-        self.former.read_call(&event);
     }
 
     /// Returns the last line of a trail that another trail refers to, or 0. The trail must be read at least
@@ -335,201 +406,5 @@ impl Verifier {
             sequence,
             problem,
         });
-    }
-
-    /// Remembers how far another trail went according to the current one.
-    fn record_witness(&mut self, head: Head, witness: &Arc<TrailId>) {
-        let heads = self.seen.entry((head.region, head.node)).or_default();
-        heads
-            .entry((head.sequence, head.digest))
-            .or_insert_with(|| Arc::clone(witness));
-    }
-
-    fn note(&mut self, sequence: u64, event: &Event<'_>) {
-        let details = event.service_event_details.as_ref();
-        let note = details.and_then(|details| serde_json::from_str(details.get()).ok());
-        let Some(reading) = self.trails.get_mut(&self.current) else {
-            return;
-        };
-        let witness = Arc::new(self.current.clone());
-        match note {
-            Some(Note::LinesRemoved {
-                through,
-                digest,
-                changes,
-                ..
-            }) => {
-                reading.removed.insert(through, digest);
-                if let Some(changes) = changes {
-                    self.record_witness(changes, &witness);
-                }
-            }
-            Some(Note::LinesDamaged { lines }) if node_of(self.current.1) != self.current.1 => {
-                self.add_finding(
-                    sequence,
-                    format!(
-                        "a file was already damaged when records were copied from it (damaged lines: {lines})"
-                    ),
-                );
-            }
-            Some(Note::TrailCopied(head)) => {
-                let copied = self
-                    .former
-                    .copied
-                    .entry((head.region.clone(), head.node))
-                    .or_default();
-                *copied = head.sequence.max(*copied);
-                self.record_witness(head, &witness);
-            }
-            Some(
-                note @ (Note::RegionRestored { .. }
-                | Note::LossAcknowledged { .. }
-                | Note::CopyExpired { .. }),
-            ) => {
-                reading.unsigned_notes.push((sequence, note));
-            }
-            Some(Note::NodeStarted { .. } | Note::WritingResumed { .. }) => {
-                reading.resumed_ms = reading.report.last_ms
-            }
-            Some(Note::Checkpoint(checkpoint)) => {
-                let head = &checkpoint.head;
-                let own = reading.digest(head.sequence.min(reading.report.last));
-                let is_own = (&head.region, head.node) == (&self.current.0, self.current.1);
-                let holds = is_own && checkpoint.is_signed() && own.is_none_or(|own| *own == head.digest);
-                if holds {
-                    reading.sign(sequence, &checkpoint, |key| {
-                        self.trusted
-                            .as_ref()
-                            .is_none_or(|trusted| trusted.eq_ignore_ascii_case(key))
-                            || self.former.had_key(&self.current, key)
-                    });
-                    let signed = reading.report.signed;
-                    for (_, note) in reading.unsigned_notes.extract_if(.., |(at, _)| *at <= signed) {
-                        self.former.read_signed(&self.current, note);
-                    }
-                }
-                if let Some(parts) = &mut self.parts {
-                    parts.record(&checkpoint.seen, reading.report.last_ms);
-                }
-                for seen in checkpoint.seen {
-                    self.record_witness(seen, &witness);
-                }
-                if !holds {
-                    self.add_finding(
-                        sequence,
-                        format!("the signature does not match line {}", head.sequence),
-                    );
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Runs the checks that need all lines, and returns the report.
-    pub fn finish(mut self) -> Report {
-        self.end_file();
-        for (trail, reading) in &mut self.trails {
-            reading.report.unsigned = reading.unsigned.len();
-            if let Some((sequence, problem)) = reading.first_unsigned().filter(|_| self.trusted.is_some()) {
-                self.findings.push(Finding {
-                    trail: trail.clone(),
-                    sequence,
-                    problem: problem.to_owned(),
-                });
-            }
-            let first = reading.report.first;
-            let named = reading.removed.range(first.saturating_sub(1)..).next();
-            let is_named =
-                named.is_some_and(|(through, digest)| *through >= first || *digest == reading.before_first);
-            if first > 1 && !is_named && self.parts.is_none() {
-                self.findings.push(Finding {
-                    trail: trail.clone(),
-                    sequence: first,
-                    problem: format!(
-                        "lines 1 to {} are missing, and the trail has no record of their deletion",
-                        first - 1
-                    ),
-                });
-            }
-        }
-        let mut report = Report::default();
-        for (finding, absence) in self
-            .compare_with_seen()
-            .into_iter()
-            .chain(self.absent_since_restore())
-        {
-            match absence {
-                Absence::Unexplained => self.findings.push(finding),
-                Absence::Lost => report.losses.push(finding),
-                Absence::Acknowledged => report.acknowledged_losses.push(finding),
-                Absence::Expired => {}
-            }
-        }
-        self.findings.sort();
-        let trails = self.trails.into_iter();
-        Report {
-            trails: trails.map(|(trail, reading)| (trail, reading.report)).collect(),
-            findings: self.findings,
-            ..report
-        }
-    }
-
-    /// Compares each trail with the heads that others have recorded, and reports the first mismatch.
-    fn compare_with_seen(&self) -> Vec<(Finding, Absence)> {
-        let mut found = Vec::new();
-        for (trail, heads) in &self.seen {
-            let reading = self.trails.get(trail);
-            // The trails of other regions are verified in those regions.
-            if !self.trails.keys().any(|(known, _)| *known == trail.0) {
-                continue;
-            }
-            let last = reading.map_or(0, |reading| reading.report.last);
-            found.extend(heads.iter().find_map(|((sequence, digest), witness)| {
-                if self.parts.is_some() {
-                    reading?.digest(*sequence)?;
-                }
-                let witness = || trail_name(witness);
-                let problem = match reading {
-                    None => format!(
-                        "the whole trail is missing, but {} has recorded this line",
-                        witness()
-                    ),
-                    Some(_) if *sequence > last => {
-                        format!(
-                            "the trail ends at line {last}, but {} has recorded this line",
-                            witness()
-                        )
-                    }
-                    Some(reading) if *sequence < reading.report.first => return None,
-                    Some(reading) if reading.digest(*sequence) == Some(digest) => return None,
-                    Some(_) => format!("{} has recorded a different digest for this line", witness()),
-                };
-                let finding = Finding {
-                    trail: trail.clone(),
-                    sequence: *sequence,
-                    problem,
-                };
-                Some(match *sequence > last {
-                    true => (finding, self.former.absence(trail, last)),
-                    false => (finding, Absence::Unexplained),
-                })
-            }));
-        }
-        found
-    }
-
-    /// Finds the members from before a restore whose trails are gone and that no other trail refers to.
-    fn absent_since_restore(&self) -> Vec<(Finding, Absence)> {
-        let nodes = self.former.restored.iter().filter(|_| self.parts.is_none());
-        let absent = nodes.filter(|node| !self.trails.contains_key(*node) && !self.seen.contains_key(*node));
-        let findings = absent.map(|node| {
-            let finding = Finding {
-                trail: node.clone(),
-                sequence: 1,
-                problem: "the whole trail is missing since the region was restored".to_owned(),
-            };
-            (finding, self.former.absence(node, 0))
-        });
-        findings.collect()
     }
 }
