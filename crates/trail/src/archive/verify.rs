@@ -59,7 +59,7 @@ pub async fn verify<S: Source>(
     source: &S,
     catalog: &Catalog,
     checks: &Checks<'_>,
-    mut on_line: impl FnMut(&Stream, &[u8]),
+    on_line: impl FnMut(&Stream, &[u8]),
 ) -> Result<ArchiveReport, S::Error> {
     let mut incarnations: BTreeMap<&str, Vec<StreamReport>> = BTreeMap::new();
     // A stream that is read later may have witnessed lines that were uploaded after an earlier one was read.
@@ -74,58 +74,113 @@ pub async fn verify<S: Source>(
         let streams = incarnations.entry(&stream.incarnation).or_default();
         streams.push(StreamReport::unread(stream, last, checks.since_ms));
     }
-    let mut report = ArchiveReport::default();
-    for (incarnation, mut streams) in incarnations {
-        let origin = catalog.origins.get(incarnation).cloned().unwrap_or_default();
-        let mut verifier = Verifier::of_parts(&origin.key, listed_ms);
-        for summary in &mut streams {
-            let stream = summary.stream.clone();
-            let names = list(source, catalog, &stream, checks.since_ms, &mut report).await?;
-            let mut reader = Reader::new(source, names.into_iter().map(|name| (&stream, name)));
-            let mut order = Order::default();
-            while let Some((_, name, object)) = reader.read().await? {
-                match object.and_then(|object| catalog.accept(&stream, object)) {
-                    Ok(object) => {
-                        if !order.check(&stream, name, &object, checks.since_ms, &mut report) {
-                            verifier.allow_jump();
-                        }
-                        for line in object.lines() {
-                            verifier.line(line);
-                            on_line(&stream, line);
-                        }
-                        summary.add(name);
-                        order.previous = Some((name, object.text));
-                    }
-                    Err(problem) => {
-                        report.findings.push(format!("{}: {problem}", stream.path(&name)));
-                        order.damaged.push(name.number);
-                    }
-                }
-            }
-        }
-        for (node, witnessed) in verifier.witnessed(&origin.region) {
-            let incarnation = incarnation.to_owned();
-            let stream = Stream { incarnation, node };
-            if !(checks.skips)(&stream) {
-                report.losses.extend(check_end(&mut streams, &stream, witnessed));
-            }
-        }
-        if streams.iter().any(|stream| stream.objects > 0) {
-            let untrusted = catalog.untrusted().filter(|(of, _)| *of == incarnation);
-            report.findings.extend(untrusted.map(|(_, text)| text));
-        }
-        let findings = verifier.finish().findings.into_iter();
-        report.findings.extend(findings.map(|found| {
-            let (node, line) = (found.trail.1, found.sequence);
-            format!("{incarnation}/node-{node}, line {line}: {}", found.problem)
-        }));
-        report.streams.append(&mut streams);
+
+    let mut verification = Verification {
+        source,
+        catalog,
+        checks,
+        on_line,
+        listed_ms,
+        report: ArchiveReport::default(),
+    };
+    for (incarnation, streams) in incarnations {
+        verification.verify_incarnation(incarnation, streams).await?;
     }
+
+    let mut report = verification.report;
     check_uploaded(checks, &mut report);
     check_restores(catalog, checks, &mut report);
+
     let since_ms = |stream: &Stream| Some(catalog.origins.get(&stream.incarnation)?.since_ms);
     report.streams.sort_by_key(|summary| since_ms(&summary.stream));
     Ok(report)
+}
+
+/// A verification in progress.
+struct Verification<'a, S, F> {
+    source: &'a S,
+    catalog: &'a Catalog,
+    checks: &'a Checks<'a>,
+    on_line: F,
+    /// The time at which the newest object ended when the streams were first listed.
+    listed_ms: u64,
+    report: ArchiveReport,
+}
+
+impl<S: Source, F: FnMut(&Stream, &[u8])> Verification<'_, S, F> {
+    /// Verifies the streams of one incarnation together, because their nodes witness each other.
+    async fn verify_incarnation(
+        &mut self,
+        incarnation: &str,
+        mut streams: Vec<StreamReport>,
+    ) -> Result<(), S::Error> {
+        let origin = self.catalog.origins.get(incarnation).cloned().unwrap_or_default();
+        let mut verifier = Verifier::of_parts(&origin.key, self.listed_ms);
+        for summary in &mut streams {
+            self.read_stream(summary, &mut verifier).await?;
+        }
+
+        let report = &mut self.report;
+        for (node, witnessed) in verifier.witnessed(&origin.region) {
+            let incarnation = incarnation.to_owned();
+            let stream = Stream { incarnation, node };
+            if !(self.checks.skips)(&stream) {
+                report.losses.extend(check_end(&mut streams, &stream, witnessed));
+            }
+        }
+
+        if streams.iter().any(|stream| stream.objects > 0) {
+            let untrusted = self.catalog.untrusted().filter(|(of, _)| *of == incarnation);
+            report.findings.extend(untrusted.map(|(_, text)| text));
+        }
+
+        let findings = verifier.finish().findings.into_iter();
+        report.findings.extend(findings.map(|found| {
+            let node = found.trail.1;
+            let line = found.sequence;
+            format!("{incarnation}/node-{node}, line {line}: {}", found.problem)
+        }));
+        report.streams.append(&mut streams);
+        Ok(())
+    }
+
+    /// Checks a stream's objects and their order, and passes the lines of the intact ones to `verifier`.
+    async fn read_stream(
+        &mut self,
+        summary: &mut StreamReport,
+        verifier: &mut Verifier,
+    ) -> Result<(), S::Error> {
+        let report = &mut self.report;
+        let since_ms = self.checks.since_ms;
+        let stream = summary.stream.clone();
+        let names = list(self.source, self.catalog, &stream, since_ms, report).await?;
+
+        let mut reader = Reader::new(self.source, names.into_iter().map(|name| (&stream, name)));
+        let mut order = Order::default();
+        while let Some((_, name, object)) = reader.read().await? {
+            match object.and_then(|object| self.catalog.accept(&stream, object)) {
+                Ok(object) => {
+                    let is_consecutive = order.check(&stream, name, &object, since_ms, report);
+                    if !is_consecutive {
+                        verifier.allow_jump();
+                    }
+
+                    for line in object.lines() {
+                        verifier.line(line);
+                        (self.on_line)(&stream, line);
+                    }
+
+                    summary.add(name);
+                    order.previous = Some((name, object.text));
+                }
+                Err(problem) => {
+                    report.findings.push(format!("{}: {problem}", stream.path(&name)));
+                    order.damaged.push(name.number);
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 impl StreamReport {
@@ -145,10 +200,12 @@ impl StreamReport {
 
     const fn add(&mut self, name: Name) {
         if self.objects == 0 {
-            (self.first, self.from_ms) = (name.first, name.earliest_ms);
+            self.first = name.first;
+            self.from_ms = name.earliest_ms;
         }
         self.objects += 1;
-        (self.last, self.until_ms) = (name.next().saturating_sub(1), name.until_ms);
+        self.last = name.next().saturating_sub(1);
+        self.until_ms = name.until_ms;
     }
 }
 
@@ -200,7 +257,8 @@ impl Order {
         since_ms: u64,
         report: &mut ArchiveReport,
     ) -> bool {
-        let (number, damaged) = (name.number, std::mem::take(&mut self.damaged));
+        let number = name.number;
+        let damaged = std::mem::take(&mut self.damaged);
         let are_reported = |from: u64| (from..number).all(|number| damaged.binary_search(&number).is_ok());
         let Some((previous, text)) = &self.previous else {
             if object.manifest.after_ms >= since_ms && !are_reported(1) {
