@@ -60,12 +60,14 @@ impl SegmentMaintenance {
     /// Records files that another process has deleted, replaced or truncated. Deleted ones are unlisted until
     /// they come back, because they would hold up the removal of all later ones.
     fn detect_damage(&self, checks: &mut Checks) {
-        let (store, folder) = (&self.shared.store, &self.options.folder);
+        let store = &self.shared.store;
+        let folder = &self.options.folder;
         let count = checks.missing.len().min(CHECKED_SEGMENTS_MAX);
         for closed in checks.missing.drain(..count).collect::<Vec<_>>() {
-            match closed.path(folder).exists() {
-                true => drop(store.change_closed().insert(closed.first, closed)),
-                false => checks.missing.push_back(closed),
+            if closed.path(folder).exists() {
+                store.change_closed().insert(closed.first, closed);
+            } else {
+                checks.missing.push_back(closed);
             }
         }
         let due = checks.take_due(&store.closed());
@@ -133,26 +135,8 @@ impl SegmentMaintenance {
     /// Deletes the oldest segment if it has expired or the trail exceeds its size limit. A note in the trail
     /// records the deletion first. Only the size limit deletes lines that wait for the archive.
     fn remove_oldest(&self) -> io::Result<bool> {
-        let now = (self.options.agreed_time)();
-        // An unreadable segment counts as being as old as the next one.
-        let latest_ms = self
-            .shared
-            .store
-            .closed()
-            .values()
-            .map(|closed| closed.latest_ms)
-            .find(|ms| *ms > 0);
-        let is_old = now
-            .zip(latest_ms)
-            .is_some_and(|(now, ms)| now.saturating_sub(ms) > self.options.keep_ms);
-        // The chain of changes enforces its own half of the limit.
-        let of_changes = self
-            .shared
-            .changes
-            .get()
-            .map_or(0, |changes| changes.store().disk_bytes());
-        let bytes = self.shared.store.disk_bytes() + of_changes.min(self.options.bytes_max / 2);
-        let is_full = bytes > self.options.bytes_max;
+        let is_old = self.oldest_is_past_retention();
+        let is_full = self.is_over_size_limit();
         let oldest = self.shared.store.closed().values().next().cloned();
         let Some(oldest) = oldest else { return Ok(false) };
         let unarchived = self.shared.archive.as_ref().map_or(0, |archive| {
@@ -163,23 +147,80 @@ impl SegmentMaintenance {
         if !is_full && !has_expired {
             return Ok(false);
         }
-        let folder = &self.options.folder;
+
         if !is_old && self.shared.keeps_changes {
-            let evicted = Evicted::read(&self.shared.store, &oldest)?;
-            if !evicted.is_empty() {
-                let changes = self
-                    .shared
-                    .open_changes(&self.options)
-                    .map_err(io::Error::other)?;
-                evicted.write_to(changes, &self.options.region)?;
-            }
+            self.copy_changes(&oldest)?;
         }
+
+        let is_recorded = self.note(&self.removal_note(&oldest, unarchived)?);
+        if !is_recorded {
+            return Ok(false);
+        }
+        tracing::info!(through = oldest.next - 1, "deleted old audit records");
+        if unarchived > 0
+            && let Some(archive) = &self.shared.archive
+        {
+            tracing::error!(
+                records = unarchived,
+                "the audit trail is at its size limit, and has deleted records that were not archived"
+            );
+            archive.status().lost += unarchived;
+        }
+
+        self.shared.store.change_closed().remove(&oldest.first);
+        if !is_old {
+            self.shared.status().removed_early += oldest.next - oldest.first;
+        }
+        remove_files(&self.options.folder, oldest.first)?;
+        Ok(true)
+    }
+
+    fn oldest_is_past_retention(&self) -> bool {
+        let now = (self.options.agreed_time)();
+        // An unreadable segment counts as being as old as the next one.
+        let latest_ms = self
+            .shared
+            .store
+            .closed()
+            .values()
+            .map(|closed| closed.latest_ms)
+            .find(|ms| *ms > 0);
+        now.zip(latest_ms)
+            .is_some_and(|(now, ms)| now.saturating_sub(ms) > self.options.keep_ms)
+    }
+
+    fn is_over_size_limit(&self) -> bool {
+        // The chain of changes enforces its own half of the limit.
+        let of_changes = self
+            .shared
+            .changes
+            .get()
+            .map_or(0, |changes| changes.store().disk_bytes());
+        let bytes = self.shared.store.disk_bytes() + of_changes.min(self.options.bytes_max / 2);
+        bytes > self.options.bytes_max
+    }
+
+    /// Copies a segment's changes to the chain of changes, so that they outlive the segment.
+    fn copy_changes(&self, segment: &ClosedSegment) -> io::Result<()> {
+        let evicted = Evicted::read(&self.shared.store, segment)?;
+        if !evicted.is_empty() {
+            let changes = self
+                .shared
+                .open_changes(&self.options)
+                .map_err(io::Error::other)?;
+            evicted.write_to(changes, &self.options.region)?;
+        }
+        Ok(())
+    }
+
+    /// Builds the note that records the deletion of the oldest segment.
+    fn removal_note(&self, oldest: &ClosedSegment, unarchived: u64) -> io::Result<Note> {
         let changes = self
             .shared
             .changes
             .get()
             .and_then(|changes| changes.status().head);
-        let note = Note::LinesRemoved {
+        Ok(Note::LinesRemoved {
             changes: changes.map(|(sequence, digest)| Head {
                 region: self.options.region.clone(),
                 node: changes_of(self.options.node),
@@ -188,35 +229,8 @@ impl SegmentMaintenance {
             }),
             through: oldest.next - 1,
             unarchived: (unarchived > 0).then_some(unarchived),
-            digest: read_index(folder, oldest.first, oldest.is_compressed)?.last,
-        };
-        if !self.note(&note) {
-            return Ok(false);
-        }
-        tracing::info!(through = oldest.next - 1, "deleted old audit records");
-        if let Some(archive) = self.shared.archive.as_ref().filter(|_| unarchived > 0) {
-            tracing::error!(
-                records = unarchived,
-                "the audit trail is at its size limit, and has deleted records that were not archived"
-            );
-            archive.status().lost += unarchived;
-        }
-        self.shared.store.change_closed().remove(&oldest.first);
-        if !is_old {
-            self.shared.status().removed_early += oldest.next - oldest.first;
-        }
-        let paths: [PathBuf; 3] = [
-            index_path(folder, oldest.first),
-            compressed_path(folder, oldest.first),
-            raw_path(folder, oldest.first),
-        ];
-        for path in paths {
-            match fs::remove_file(path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
-        Ok(true)
+            digest: read_index(&self.options.folder, oldest.first, oldest.is_compressed)?.last,
+        })
     }
 
     /// Writes a note, and returns whether it is durable.
@@ -240,7 +254,9 @@ impl Checks {
     /// those would otherwise go unreported.
     fn take_due(&mut self, closed: &BTreeMap<u64, ClosedSegment>) -> BTreeMap<u64, ClosedSegment> {
         let mut turns = closed.range(self.next..).map(|(_, segment)| segment);
-        let due = (turns.by_ref().take(CHECKED_SEGMENTS_MAX))
+        let due = turns
+            .by_ref()
+            .take(CHECKED_SEGMENTS_MAX)
             .chain(closed.values().next())
             .chain(closed.values().filter(|segment| !segment.is_compressed))
             .map(|segment| (segment.first, segment.clone()))
@@ -255,7 +271,8 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
     let raw = File::open(raw_path(folder, first))?;
     let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
     let mut index = read_index(folder, first, false)?;
-    let (mut text, mut packed) = (Vec::new(), Vec::new());
+    let mut text = Vec::new();
+    let mut packed = Vec::new();
     for block in 0..index.blocks.len() {
         let end = index.end_of(block);
         let Some(found) = index.blocks.get_mut(block) else {
@@ -280,6 +297,22 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
         file: FileId::at(&path)?,
         ..ClosedSegment::of(&index, folder)
     })
+}
+
+/// Deletes whichever files the segment that starts at line `first` has.
+fn remove_files(folder: &Path, first: u64) -> io::Result<()> {
+    let paths: [PathBuf; 3] = [
+        index_path(folder, first),
+        compressed_path(folder, first),
+        raw_path(folder, first),
+    ];
+    for path in paths {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
