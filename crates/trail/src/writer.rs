@@ -97,9 +97,10 @@ impl Writer {
 
     /// Returns how long to wait for records. The writer's own entries wait only after a failure.
     fn patience(&self) -> Duration {
-        match self.first.is_empty() || self.shared.status().problem.is_some() {
-            true => IDLE_INTERVAL,
-            false => Duration::ZERO,
+        if self.first.is_empty() || self.shared.status().problem.is_some() {
+            IDLE_INTERVAL
+        } else {
+            Duration::ZERO
         }
     }
 
@@ -133,9 +134,10 @@ impl Writer {
                 .into_iter()
                 .for_each(|call| drop(call.send(outcome.clone())))
         };
-        match are_several {
-            true => drop(self.options.runtime.spawn(async move { wake_all() })),
-            false => wake_all(),
+        if are_several {
+            drop(self.options.runtime.spawn(async move { wake_all() }));
+        } else {
+            wake_all();
         }
     }
 
@@ -151,7 +153,8 @@ impl Writer {
     /// begins a new segment, which continues the chain and records the gap.
     fn close_if_damaged(&mut self) {
         let Some(file) = &self.file else { return };
-        let (store, folder) = (&self.shared.store, &self.options.folder);
+        let store = &self.shared.store;
+        let folder = &self.options.folder;
         let first = store.active().first;
         let path = raw_path(folder, first);
         let (Ok(mut expected), Ok(found)) = (FileId::of(file), FileId::at(&path)) else {
@@ -197,7 +200,6 @@ impl Writer {
         let Some(file) = &self.file else {
             return Err(io::ErrorKind::NotFound.into());
         };
-        let entries = || self.first.iter().chain(jobs.iter().map(|job| &job.entry));
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
         let ms = (self.options.clock)();
@@ -207,17 +209,18 @@ impl Writer {
             ms,
             previous: self.last,
         });
-        let place = |entry: &Entry| {
-            let (start, sequence) = (buffer.len(), lines.next.sequence);
+        let mut placed = Vec::with_capacity(self.first.len() + jobs.len());
+        for entry in entries(&self.first, jobs) {
+            let start = buffer.len();
+            let sequence = lines.next.sequence;
             let digest = lines.write(&mut buffer, &entry.json);
             let bytes = u32::try_from(buffer.len() - start).unwrap_or(u32::MAX);
-            Placed {
+            placed.push(Placed {
                 sequence,
                 digest,
                 bytes,
-            }
-        };
-        let placed: Vec<Placed> = entries().map(place).collect();
+            });
+        }
         let frame = Frame {
             segment: self.shared.store.active().first,
             offset: self.written,
@@ -237,10 +240,21 @@ impl Writer {
             self.earliest_ms = ms;
         }
         self.written += buffer.len() as u64;
-        (self.next, self.last) = (lines.next.sequence, lines.next.previous);
+        self.next = lines.next.sequence;
+        self.last = lines.next.previous;
+        let head = self.index_lines(jobs, &placed, ms);
+        self.first.clear();
+        self.buffer = buffer;
+        self.record_success(head);
+        Ok(())
+    }
+
+    /// Adds the lines just written to the active index, and tracks their intents. Returns the sequence number
+    /// and digest of the last one that is not a note.
+    fn index_lines(&mut self, jobs: &[Job], placed: &[Placed], ms: u64) -> Option<(u64, Digest)> {
         let mut active = self.shared.store.change_active();
         let mut head = None;
-        for (entry, placed) in entries().zip(&placed) {
+        for (entry, placed) in entries(&self.first, jobs).zip(placed) {
             active.add(placed.bytes, ms, placed.digest, &entry.terms);
             match &entry.record {
                 Record::Intent(id) => drop(self.open.insert(id.clone(), placed.sequence)),
@@ -250,16 +264,19 @@ impl Writer {
             }
             head = Some((placed.sequence, placed.digest));
         }
-        drop(active);
-        self.first.clear();
-        self.buffer = buffer;
+        head
+    }
+
+    /// Publishes the head to sign, and clears the problem of an earlier write.
+    fn record_success(&self, head: Option<(u64, Digest)>) {
         let mut status = self.shared.status();
         // An idle node signs too, because its checkpoints record the heads of other nodes.
         status.head = head.or(status.head).or(Some((self.next - 1, self.last)));
-        if status.problem.take().is_some() {
+
+        let earlier_problem = status.problem.take();
+        if earlier_problem.is_some() {
             tracing::info!("the audit trail can be written again");
         }
-        Ok(())
     }
 
     /// Starts a new segment if there is none, or if the active one has reached its size or age limit.
@@ -311,9 +328,14 @@ impl Writer {
         // From now on, sign a line of the new segment, which retention deletes last.
         self.shared.status().head = None;
         self.file = Some(file);
-        (self.written, self.earliest_ms) = (0, 0);
-        if before.next() > before.first && self.closed.send(before).is_err() {
-            tracing::error!("the audit trail's maintenance thread has stopped");
+        self.written = 0;
+        self.earliest_ms = 0;
+        let has_lines = before.next() > before.first;
+        if has_lines {
+            let sent = self.closed.send(before);
+            if sent.is_err() {
+                tracing::error!("the audit trail's maintenance thread has stopped");
+            }
         }
         Ok(())
     }
@@ -325,4 +347,9 @@ impl Drop for Writer {
         self.shared.queue.close();
         while self.shared.queue.take(Duration::ZERO).is_some() {}
     }
+}
+
+/// Returns the entries of one write, in the order of their lines.
+fn entries<'e>(first: &'e [Entry], jobs: &'e [Job]) -> impl Iterator<Item = &'e Entry> {
+    first.iter().chain(jobs.iter().map(|job| &job.entry))
 }
