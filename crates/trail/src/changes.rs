@@ -36,9 +36,10 @@ pub const fn changes_of(node: u64) -> u64 {
 
 /// Returns the node that wrote the trail with this id.
 pub fn node_of(trail: u64) -> u64 {
-    match IDS.contains(&trail) {
-        true => trail - IDS.start,
-        false => trail,
+    if IDS.contains(&trail) {
+        trail - IDS.start
+    } else {
+        trail
     }
 }
 
@@ -67,7 +68,8 @@ impl Evicted {
         if candidates.is_empty() {
             return Ok(evicted);
         }
-        let (mut from, mut previous) = (segment.first, None);
+        let mut from = segment.first;
+        let mut previous = None;
         while from < segment.next {
             let Some((lines, next)) = store.read_from(from)? else {
                 break;
@@ -124,9 +126,12 @@ fn copy_of(line: &[u8]) -> Option<Entry> {
 /// Searches a node's main trail, and then its chain of changes for older records.
 pub(crate) fn search(main: &Store, changes: Option<&Store>, query: &Query<'_>) -> io::Result<Vec<Line>> {
     let mut found = main.search(query)?;
-    let Some(changes) = changes.filter(|_| !query.is_filled_by(&found)) else {
+    let Some(changes) = changes else {
         return Ok(found);
     };
+    if query.is_filled_by(&found) {
+        return Ok(found);
+    }
     // A copy is dated when it was made, which is later than its original.
     let mut copies = Query {
         terms: [query.terms.as_slice(), &[Term::Copy]].concat(),
@@ -170,15 +175,17 @@ fn newest_origin(changes: &Store, before: u64) -> io::Result<u64> {
 
 /// Returns the line of the chain before which all copies are of lines before `origin`. Copies are in order.
 fn place_of(changes: &Store, origin: u64) -> io::Result<u64> {
-    let (mut low, mut high) = (0, changes.active().next());
+    let mut low = 0;
+    let mut high = changes.active().next();
     if newest_origin(changes, high)? < origin {
         return Ok(high);
     }
     while high - low > 1 {
         let middle = low + (high - low) / 2;
-        match newest_origin(changes, middle)? < origin {
-            true => low = middle,
-            false => high = middle,
+        if newest_origin(changes, middle)? < origin {
+            low = middle;
+        } else {
+            high = middle;
         }
     }
     Ok(low)

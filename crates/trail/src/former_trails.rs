@@ -132,18 +132,7 @@ impl FormerTrails {
             .store(trail)
             .map(|store| store.closed().clone())
             .unwrap_or_default();
-        // A segment's lines are numbered consecutively, so a gap in the source starts a new one.
-        let mut runs: Vec<(u64, Vec<u8>)> = Vec::new();
-        let mut next = self.last(trail) + 1;
-        for line in lines.split_inclusive(|byte| *byte == b'\n') {
-            let sequence = link_of(line.trim_ascii_end()).map_or(next, |link| link.sequence.max(next));
-            match runs.last_mut() {
-                Some((_, run)) if sequence == next => run.extend_from_slice(line),
-                _ => runs.push((sequence, line.to_vec())),
-            }
-            next = sequence.saturating_add(1);
-        }
-        for (first, run) in runs {
+        for (first, run) in consecutive_runs(lines, self.last(trail) + 1) {
             let raw = raw_path(&folder, first);
             write_atomically(&raw, &run)?;
             let packed = compress(&folder, first)?;
@@ -218,10 +207,13 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
         {
             continue;
         }
-        let (old, new) = (from.join(&name), to.join(&name));
-        match moves {
-            true => fs::rename(old, &new)?,
-            false => fs::copy(old, &new).and_then(|_| File::open(&new)?.sync_all())?,
+        let old = from.join(&name);
+        let new = to.join(&name);
+        if moves {
+            fs::rename(old, &new)?;
+        } else {
+            fs::copy(old, &new)?;
+            File::open(&new)?.sync_all()?;
         }
     }
     if !moves {
@@ -229,6 +221,21 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
     }
     File::open(to)?.sync_all()?;
     sync_folder_of(to)
+}
+
+/// Splits lines into runs with consecutive numbers, each with its first number, which is at least `next`.
+/// A segment's lines are numbered consecutively, so a gap in the source starts a new one.
+fn consecutive_runs(lines: &[u8], mut next: u64) -> Vec<(u64, Vec<u8>)> {
+    let mut runs: Vec<(u64, Vec<u8>)> = Vec::new();
+    for line in lines.split_inclusive(|byte| *byte == b'\n') {
+        let sequence = link_of(line.trim_ascii_end()).map_or(next, |link| link.sequence.max(next));
+        match runs.last_mut() {
+            Some((_, run)) if sequence == next => run.extend_from_slice(line),
+            _ => runs.push((sequence, line.to_vec())),
+        }
+        next = sequence.saturating_add(1);
+    }
+    runs
 }
 
 /// Returns the node that wrote the newest readable segment in a folder.

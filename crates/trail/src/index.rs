@@ -191,7 +191,10 @@ impl Index {
 
     /// Returns the offsets of a block's start and end in the compressed segment.
     pub(crate) fn packed(&self, block: usize) -> Option<(u32, u32)> {
-        let start = self.blocks.get(block).filter(|_| self.packed_bytes > 0)?;
+        if self.packed_bytes == 0 {
+            return None;
+        }
+        let start = self.blocks.get(block)?;
         let next = self.blocks.get(block + 1);
         Some((
             start.packed_start,

@@ -211,7 +211,9 @@ impl Journal {
     }
 
     fn forget(&mut self) {
-        (self.file, self.position, self.needs_repair) = (None, 0, false);
+        self.file = None;
+        self.position = 0;
+        self.needs_repair = false;
     }
 
     fn sync_segment(&mut self, segment: &File) -> io::Result<()> {
@@ -240,7 +242,8 @@ fn create(path: &Path, bytes: usize) -> io::Result<(File, FileId)> {
 
 /// Returns the frames of a journal, up to the first that is torn.
 pub(crate) fn frames_in(journal: &[u8]) -> Vec<Frame<'_>> {
-    let (mut frames, mut position) = (Vec::new(), 0);
+    let mut frames = Vec::new();
+    let mut position = 0;
     while let Some(frame) = journal.get(position..).and_then(Frame::decode) {
         position += frame.bytes();
         frames.push(frame);

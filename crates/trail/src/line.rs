@@ -104,7 +104,8 @@ impl LineWriter {
         out.extend_from_slice(b"\"}}");
         let digest = digest_of(out.get(start..).unwrap_or_default());
         out.push(b'\n');
-        (self.next.sequence, self.next.previous) = (self.next.sequence + 1, digest);
+        self.next.sequence += 1;
+        self.next.previous = digest;
         digest
     }
 }
@@ -133,7 +134,11 @@ impl FromStr for Digest {
 
 /// Decodes lower-case hexadecimal digits that fill `into` exactly.
 pub(crate) fn read_hex(text: &str, into: &mut [u8]) -> Option<()> {
-    (text.len() == 2 * into.len() && base16ct::lower::decode(text, into).is_ok()).then_some(())
+    if text.len() != 2 * into.len() {
+        return None;
+    }
+    base16ct::lower::decode(text, into).ok()?;
+    Some(())
 }
 
 impl Serialize for Digest {

@@ -120,7 +120,8 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, ClosedS
     }
     let mut closed = BTreeMap::new();
     for first in firsts {
-        let (raw, packed) = (raw_path(folder, first), compressed_path(folder, first));
+        let raw = raw_path(folder, first);
+        let packed = compressed_path(folder, first);
         let is_compressed = packed.exists();
         if is_compressed && raw.exists() {
             // The node stopped after compressing the segment and before deleting the original.

@@ -75,7 +75,9 @@ impl Queue {
         if waiting.is_closed {
             return Err(WriteError::Closed);
         }
-        if waiting.jobs.len() >= factor * WAITING_RECORDS_MAX || waiting.bytes >= factor * WAITING_BYTES_MAX {
+        let is_full =
+            waiting.jobs.len() >= factor * WAITING_RECORDS_MAX || waiting.bytes >= factor * WAITING_BYTES_MAX;
+        if is_full {
             return Err(WriteError::Overloaded);
         }
         let begins_group = waiting.jobs.is_empty();
@@ -107,11 +109,14 @@ impl Queue {
             return None;
         }
         let mut bytes = 0;
-        let last = waiting.jobs.iter().position(|job| {
+        let mut length = 0;
+        for job in &waiting.jobs {
             bytes += job.entry.json.len();
-            bytes >= GROUP_BYTES && job.done.is_some()
-        });
-        let length = last.map_or(waiting.jobs.len(), |last| last + 1);
+            length += 1;
+            if bytes >= GROUP_BYTES && job.done.is_some() {
+                break;
+            }
+        }
         let group = waiting.jobs.drain(..length).collect();
         waiting.bytes -= bytes;
         waiting.is_released = !waiting.jobs.is_empty();

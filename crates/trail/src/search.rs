@@ -70,11 +70,11 @@ impl Store {
         let indexed = query.terms.iter().copied();
         let indexed: Vec<Term<'_>> = indexed.filter(|term| !matches!(term, Term::Id(_))).collect();
         let found = self.search_between(&near, &indexed)?;
-        match found.is_empty() {
-            // The record may have been written much later, for example after a restart.
-            true => self.search_between(query, &query.terms),
-            false => Ok(found),
+        if !found.is_empty() {
+            return Ok(found);
         }
+        // The record may have been written much later, for example after a restart.
+        self.search_between(query, &query.terms)
     }
 
     /// Searches within the query's time range. Only the `indexed` terms are looked up in the index; all terms
@@ -120,8 +120,11 @@ impl Store {
 
 /// The time that a UUID of version 7 begins with.
 fn ms_of(id: &str) -> Option<u64> {
+    if id.len() != 36 {
+        return None;
+    }
     let digits: String = id.chars().filter(|digit| *digit != '-').take(12).collect();
-    u64::from_str_radix(&digits, 16).ok().filter(|_| id.len() == 36)
+    u64::from_str_radix(&digits, 16).ok()
 }
 
 struct Search<'a> {

@@ -59,9 +59,10 @@ impl ClosedSegment {
     }
 
     pub(crate) fn path(&self, folder: &Path) -> PathBuf {
-        match self.is_compressed {
-            true => compressed_path(folder, self.first),
-            false => raw_path(folder, self.first),
+        if self.is_compressed {
+            compressed_path(folder, self.first)
+        } else {
+            raw_path(folder, self.first)
         }
     }
 }
@@ -220,15 +221,17 @@ impl Store {
     /// Reads and decompresses one block.
     pub(crate) fn read_block(&self, index: &Index, block: usize) -> io::Result<Lines> {
         let found = index.blocks.get(block).ok_or(io::ErrorKind::InvalidInput)?;
-        let (start, end) = (found.start, index.end_of(block));
+        let start = found.start;
+        let end = index.end_of(block);
         for _ in 0..ATTEMPTS_MAX {
             let is_compressed = self
                 .closed()
                 .get(&index.first)
                 .is_some_and(|closed| closed.is_compressed);
-            let read = match is_compressed {
-                true => self.read_compressed(index, block),
-                false => read_at(&raw_path(&self.folder, index.first), start, end),
+            let read = if is_compressed {
+                self.read_compressed(index, block)
+            } else {
+                read_at(&raw_path(&self.folder, index.first), start, end)
             };
             match read {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -259,18 +262,27 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_compressed: bool) -> io::
     if !is_compressed {
         return Ok(scan(first, &fs::read(raw_path(folder, first))?).index);
     }
+    rebuild_compressed_index(folder, first)
+}
+
+/// Rebuilds the index of a compressed segment, and saves it unless a frame is damaged.
+fn rebuild_compressed_index(folder: &Path, first: u64) -> io::Result<Index> {
     let packed = fs::read(compressed_path(folder, first))?;
-    let (mut lines, mut frames, mut rest) = (Vec::new(), Vec::new(), packed.as_slice());
+    let mut lines = Vec::new();
+    let mut frames = Vec::new();
+    let mut rest = packed.as_slice();
     let mut is_whole = true;
     while is_whole && !rest.is_empty() {
-        let (packed_start, start) = (length(&packed) - length(rest), length(&lines));
+        let packed_start = length(&packed) - length(rest);
+        let start = length(&lines);
         is_whole = lz4_flex::frame::FrameDecoder::new(&mut rest)
             .read_to_end(&mut lines)
             .is_ok();
-        match is_whole {
-            true => frames.push((packed_start, start..length(&lines))),
+        if is_whole {
+            frames.push((packed_start, start..length(&lines)));
+        } else {
             // A damaged frame must not stop the node from starting. `verify` reports the missing lines.
-            false => lines.truncate(start as usize),
+            lines.truncate(start as usize);
         }
     }
     let mut index = scan(first, &lines).index;
@@ -347,8 +359,13 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
         match &*event.event_type {
             INTENT => drop(intents.insert(event.event_id.into_owned(), link.sequence)),
             NOTE => scanned.open.extend(open_intents(&event)),
-            _ if event.read_only || intents.remove(&*event.event_id).is_some() => {}
-            _ => drop(scanned.ended.insert(event.event_id.into_owned())),
+            _ if event.read_only => {}
+            _ => {
+                let intent = intents.remove(&*event.event_id);
+                if intent.is_none() {
+                    scanned.ended.insert(event.event_id.into_owned());
+                }
+            }
         }
     }
     scanned.open.extend(intents.into_values());

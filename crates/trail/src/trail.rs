@@ -217,7 +217,10 @@ impl Trail {
             uses_journal: AtomicBool::new(false),
             keeps_changes,
             changes: OnceLock::new(),
-            archive: (options.archive.as_ref()).map(|location| Progress::load(&options.folder, location)),
+            archive: options
+                .archive
+                .as_ref()
+                .map(|location| Progress::load(&options.folder, location)),
         });
         if keeps_changes && options.folder.join(changes::FOLDER).is_dir() {
             shared.open_changes(&options)?;

@@ -22,7 +22,10 @@ impl Restore {
     /// Parses a line, if it is the note of a restore.
     pub fn of(line: &[u8]) -> Option<Self> {
         let event: Event<'_> = serde_json::from_slice(line).ok()?;
-        let details = event.service_event_details.filter(|_| event.event_type == NOTE)?;
+        if event.event_type != NOTE {
+            return None;
+        }
+        let details = event.service_event_details?;
         match serde_json::from_str(details.get()).ok()? {
             Note::RegionRestored {
                 former_nodes,

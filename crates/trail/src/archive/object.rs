@@ -112,9 +112,9 @@ impl Object {
         let mut text = Vec::new();
         // Like `zcat`, this reads gzip members that were appended.
         let mut decoder = MultiGzDecoder::new(stored).take(OBJECT_BYTES_MAX);
-        if decoder.read_to_end(&mut text).is_err() {
-            return Err(altered("it cannot be decompressed"));
-        }
+        decoder
+            .read_to_end(&mut text)
+            .map_err(|_| altered("it cannot be decompressed"))?;
         let length = text.iter().position(|byte| *byte == b'\n');
         let first_line: Vec<u8> = text.drain(..length.map_or(0, |length| length + 1)).collect();
         // Comparing the encodings rejects added members, which the signature would not cover.

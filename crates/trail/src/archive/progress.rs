@@ -53,7 +53,8 @@ impl Progress {
     /// Records how far the archive reaches. Blocks on the disk.
     pub(super) fn save(&self, archived: u64, until_ms: u64) {
         let mut status = self.status();
-        (status.archived, status.until_ms) = (archived, until_ms);
+        status.archived = archived;
+        status.until_ms = until_ms;
         drop(status);
         let json = serde_json::json!([self.location, archived, until_ms]);
         if let Err(error) = fs::write(&self.file, json.to_string()) {

@@ -3,7 +3,7 @@
 use super::catalog::names_in;
 use super::name::hour_of;
 use super::source::Reader;
-use super::{Catalog, Source};
+use super::{Catalog, Name, Source, Stream};
 use crate::{Event, Query, Term, link_of};
 use std::collections::BTreeSet;
 
@@ -35,21 +35,12 @@ pub async fn search<S: Source>(
     let hours = catalog.hours.values().flatten();
     let hours: BTreeSet<&String> = hours.filter(|hour| wanted.contains(*hour)).collect();
     let terms = [query.terms.as_slice(), &[Term::Outcomes]].concat();
-    let (mut remaining, mut problems) = (query.limit, Vec::new());
+    let mut remaining = query.limit;
+    let mut problems = Vec::new();
     // Every node records an automatic event, under the same id.
     let mut automatic = BTreeSet::new();
     for hour in hours.into_iter().rev() {
-        let mut objects = Vec::new();
-        for (stream, hours) in &catalog.hours {
-            if hours.binary_search(hour).is_ok() {
-                let names = names_in(source, stream, hour).await?;
-                objects.extend(names.into_iter().map(|name| (stream, name)));
-            }
-        }
-        objects.retain(|(_, name)| {
-            name.lines > 0 && name.earliest_ms <= query.to_ms && name.until_ms >= query.from_ms
-        });
-        objects.sort_by_key(|(_, name)| std::cmp::Reverse(name.until_ms));
+        let objects = objects_in(source, catalog, hour, query).await?;
         let mut reader = Reader::new(source, objects);
         // Matches wait here until no unread object can have a newer one. A line that was uploaded twice
         // appears once.
@@ -77,6 +68,28 @@ pub async fn search<S: Source>(
     Ok(problems)
 }
 
+/// Lists the objects of one hour that may have lines in the query's time range, newest first.
+async fn objects_in<'c, S: Source>(
+    source: &S,
+    catalog: &'c Catalog,
+    hour: &String,
+    query: &Query<'_>,
+) -> Result<Vec<(&'c Stream, Name)>, S::Error> {
+    let mut objects = Vec::new();
+    for (stream, hours) in &catalog.hours {
+        if hours.binary_search(hour).is_ok() {
+            let names = names_in(source, stream, hour).await?;
+            objects.extend(names.into_iter().map(|name| (stream, name)));
+        }
+    }
+
+    objects.retain(|(_, name)| {
+        name.lines > 0 && name.earliest_ms <= query.to_ms && name.until_ms >= query.from_ms
+    });
+    objects.sort_by_key(|(_, name)| std::cmp::Reverse(name.until_ms));
+    Ok(objects)
+}
+
 fn matching(
     line: &[u8],
     query: &Query<'_>,
@@ -86,9 +99,16 @@ fn matching(
     let link = link_of(line).filter(|link| (query.from_ms..=query.to_ms).contains(&link.ms))?;
     let text = std::str::from_utf8(line).ok()?;
     let event: Event<'_> = serde_json::from_str(text).ok()?;
-    let is_wanted = terms.iter().all(|term| event.has(*term))
-        && (!event.is_automatic() || automatic.insert(event.event_id.to_string()));
-    is_wanted.then(|| Found {
+    if !terms.iter().all(|term| event.has(*term)) {
+        return None;
+    }
+    if event.is_automatic() {
+        let is_new = automatic.insert(event.event_id.to_string());
+        if !is_new {
+            return None;
+        }
+    }
+    Some(Found {
         ms: link.ms,
         node: link.node,
         sequence: link.sequence,

@@ -52,16 +52,18 @@ impl StoredArchive {
 
     /// Returns where the archive is.
     pub fn location(&self) -> Location {
-        match self.folder.is_empty() {
-            true => self.store.location().clone(),
-            false => self.store.location().join(&self.folder),
+        if self.folder.is_empty() {
+            self.store.location().clone()
+        } else {
+            self.store.location().join(&self.folder)
         }
     }
 
     fn name_of(&self, path: &str) -> String {
-        match self.folder.is_empty() || path.is_empty() {
-            true => format!("{}{path}", self.folder),
-            false => format!("{}/{path}", self.folder),
+        if self.folder.is_empty() || path.is_empty() {
+            format!("{}{path}", self.folder)
+        } else {
+            format!("{}/{path}", self.folder)
         }
     }
 
@@ -94,7 +96,8 @@ impl Source for StoredArchive {
     }
 
     async fn fetch(&self, paths: &[String]) -> Result<Vec<Fetched>, Error> {
-        let (mut objects, mut bytes) = (Vec::new(), 0);
+        let mut objects = Vec::new();
+        let mut bytes = 0;
         for together in paths.chunks(DOWNLOADS_MAX) {
             let downloads: Vec<_> = together.iter().map(|path| self.get(path)).collect();
             for object in join_all(downloads).await {

@@ -91,11 +91,15 @@ impl Uploader {
                     .await?
             }
         };
-        let (path, bytes, end, step) = (packed.path.clone(), packed.bytes.clone(), packed.end, packed.step);
+        let path = packed.path.clone();
+        let bytes = packed.bytes.clone();
+        let end = packed.end;
+        let step = packed.step;
         self.unconfirmed = Some(packed);
         if let Err(error) = self.archive.create(&path, bytes).await {
             if error.kind() == ErrorKind::AlreadyExists {
-                (self.cursor, self.unconfirmed) = (None, None);
+                self.cursor = None;
+                self.unconfirmed = None;
             }
             return Err(error.into());
         }
@@ -129,7 +133,8 @@ impl Uploader {
         let stream = &signer.stream;
         let key = Digest(*signer.key.verifying_key().as_bytes()).to_string();
         let mut hours = self.archive.folders(&stream.to_string()).await?;
-        let (mut names, mut highest) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut highest = 0;
         let present = hour_of(now_ms);
         while let Some(hour) = hours.pop() {
             let listed = self.archive.objects(&format!("{stream}/{hour}")).await?;
@@ -187,8 +192,11 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
         earliest_ms: now_ms,
         until_ms: now_ms,
     };
-    let (mut text, mut last_start) = (Vec::new(), None);
-    let (mut from, last, mut step) = (name.first, trail.last(), Step::CaughtUp);
+    let mut text = Vec::new();
+    let mut last_start = None;
+    let mut from = name.first;
+    let last = trail.last();
+    let mut step = Step::CaughtUp;
     'reading: while from <= last {
         let Some((lines, next)) = trail.read(from)? else {
             break;
@@ -198,11 +206,10 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
             let link = link_of(line).filter(|link| (from..next).contains(&link.sequence));
             let (sequence, ms) = link.map_or((from, name.until_ms), |link| (link.sequence, link.ms));
             if name.lines == 0 {
-                (name.first, name.earliest_ms, name.until_ms) = (sequence, ms, ms);
-            } else if sequence != name.next()
-                || ms / HOUR_MS != name.until_ms / HOUR_MS
-                || text.len() + line.len() > LINES_BYTES
-            {
+                name.first = sequence;
+                name.earliest_ms = ms;
+                name.until_ms = ms;
+            } else if !fits_in(&name, sequence, ms) || text.len() + line.len() > LINES_BYTES {
                 step = Step::Behind;
                 break 'reading;
             }
@@ -210,7 +217,8 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
             text.extend_from_slice(line);
             text.push(b'\n');
             name.lines += 1;
-            (name.earliest_ms, name.until_ms) = (name.earliest_ms.min(ms), name.until_ms.max(ms));
+            name.earliest_ms = name.earliest_ms.min(ms);
+            name.until_ms = name.until_ms.max(ms);
             from = sequence + 1;
         }
         from = from.max(next);
@@ -231,4 +239,9 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
         end,
         step,
     })
+}
+
+/// Whether a line directly follows the lines of the object `name`, and was written in the same hour.
+fn fits_in(name: &Name, sequence: u64, ms: u64) -> bool {
+    sequence == name.next() && ms / HOUR_MS == name.until_ms / HOUR_MS
 }

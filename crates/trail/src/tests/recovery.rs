@@ -14,13 +14,11 @@ struct FailingDisk(AtomicBool);
 
 impl Disk for FailingDisk {
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-        match self.0.load(Ordering::Relaxed) {
-            true => {
-                file.write_all_at(&bytes[..bytes.len() / 2], offset)?;
-                Err(io::ErrorKind::StorageFull.into())
-            }
-            false => file.write_all_at(bytes, offset),
+        if self.0.load(Ordering::Relaxed) {
+            file.write_all_at(&bytes[..bytes.len() / 2], offset)?;
+            return Err(io::ErrorKind::StorageFull.into());
         }
+        file.write_all_at(bytes, offset)
     }
 }
 
