@@ -72,7 +72,8 @@ fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Docum
 
 /// Returns the reason to deny every request of this caller, if there is one.
 fn caller_denial(state: &State, context: &Context) -> Option<Reason> {
-    let (caller, now) = (&context.caller, context.time);
+    let caller = &context.caller;
+    let now = context.time;
     match caller {
         // An operator belongs to no account and is authenticated only by a certificate.
         Caller::Operator(_) => return None,
@@ -105,7 +106,8 @@ fn caller_denial(state: &State, context: &Context) -> Option<Reason> {
 /// Whether a deny list contains the caller's account, access key, user or role, or an origin of its
 /// session.
 pub fn is_blocked(state: &State, context: &Context) -> bool {
-    let (caller, addressed) = (&context.caller, context.addressed_region.as_ref());
+    let caller = &context.caller;
+    let addressed = context.addressed_region.as_ref();
     if state.blocks().len() == 0 && addressed.is_none() {
         return false;
     }
@@ -288,44 +290,19 @@ impl Evaluation<'_> {
         identity: &Identity<'_>,
         resource: &Resource,
     ) -> Result<kms_policy::Decision, Reason> {
-        let (state, request) = (self.state, self.request);
+        let state = self.state;
+        let request = self.request;
         let principal = request.context.caller.principal();
-        let (account, owner) = (
-            principal.account(),
-            resource.account().unwrap_or(principal.account()),
-        );
+        let account = principal.account();
+        let owner = resource.account().unwrap_or(principal.account());
         let id = identity.user.map_or("", |user| user.id.as_str());
         let key = match resource {
             Resource::Key(resolved) => Some(&resolved.key),
             _ => None,
         };
-        let key_policy_text = key.map(|key| &key.policy).filter(|policy| !policy.is_empty());
-        let stored = match resource {
-            Resource::Role(_, arn) => {
-                let role = find_principal(state, arn).and_then(|role| role.trust.as_ref());
-                Some(role.and_then(|trust| trust.document(Kind::Trust)))
-            }
-            _ => key_policy_text.map(|policy| policy.document(Kind::Key)),
-        };
-        let document = match (self.key_policy, stored) {
-            (Some(other), _) => Some(other),
-            (None, Some(None)) => return Err(Reason::PolicyMissing),
-            (None, stored) => stored.flatten(),
-        };
-        // Only the owner of a protected key knows when it was last used.
-        if key.is_some_and(|key| {
-            state.is_partner_copy(key)
-                && matches!(
-                    request.action,
-                    Action::Kms(Operation::DisableKey | Operation::ScheduleKeyDeletion)
-                )
-                && reads_condition_key(
-                    state,
-                    &request.context.caller,
-                    key,
-                    "kms:trailingdayswithoutkeyusage",
-                )
-        }) {
+
+        let document = self.resource_policy(resource)?;
+        if key.is_some_and(|key| self.needs_unknown_last_use(key)) {
             return Err(Reason::Policies(kms_policy::Reason::NotAllowed(Layer::Resource)));
         }
         let role = identity.user.filter(|row| row.kind() == IamKind::Role);
@@ -347,20 +324,7 @@ impl Evaluation<'_> {
             }
             _ => (CallerKind::User { id }, Grantee::User),
         };
-        let grant = key.and_then(|key| {
-            let root = ["arn:aws:iam::", account.as_str(), ":root"].concat();
-            // A grant identifies a session by the id of its role.
-            let session = SessionArn::of(principal.arn()).map(|session| session.with_role(id).to_string());
-            let grantees = match &session {
-                Some(session) => [session.as_str(), id, &root],
-                None => [id, principal.arn(), &root],
-            };
-            Some(match find_grantee(state, request, key.name, &grantees)? {
-                named if named == root => Grantee::Account,
-                named if Some(named) == session.as_deref() => Grantee::Session,
-                _ => grantee,
-            })
-        });
+        let grant = key.and_then(|key| self.find_grant(key, id, grantee));
         // A partner decides on a protected key as its owner would.
         let region = key.and_then(|key| key.owner()).unwrap_or(&request.context.region);
         let services = ServicePrincipals::of(state, request.context, region);
@@ -404,6 +368,60 @@ impl Evaluation<'_> {
             ..resource_policy_only(document)
         };
         Ok(kms_policy::decide(&policy_request, &policies))
+    }
+
+    /// Returns the key policy or trust policy to evaluate, if the resource has one. `self.key_policy`
+    /// replaces the stored policy. Otherwise, a missing trust policy or an unreadable policy is a denial.
+    fn resource_policy<'r>(&'r self, resource: &'r Resource) -> Result<Option<&'r Document>, Reason> {
+        let stored = match resource {
+            Resource::Role(_, arn) => {
+                let role = find_principal(self.state, arn).and_then(|role| role.trust.as_ref());
+                Some(role.and_then(|trust| trust.document(Kind::Trust)))
+            }
+            Resource::Key(resolved) if !resolved.key.policy.is_empty() => {
+                Some(resolved.key.policy.document(Kind::Key))
+            }
+            _ => None,
+        };
+
+        match (self.key_policy, stored) {
+            (Some(other), _) => Ok(Some(other)),
+            (None, Some(None)) => Err(Reason::PolicyMissing),
+            (None, stored) => Ok(stored.flatten()),
+        }
+    }
+
+    /// Whether the policies ask when the key was last used, and this region cannot tell. Only the owner of a
+    /// protected key knows that.
+    fn needs_unknown_last_use(&self, key: &Key) -> bool {
+        let caller = &self.request.context.caller;
+        let ends_use = matches!(
+            self.request.action,
+            Action::Kms(Operation::DisableKey | Operation::ScheduleKeyDeletion)
+        );
+        self.state.is_partner_copy(key)
+            && ends_use
+            && reads_condition_key(self.state, caller, key, "kms:trailingdayswithoutkeyusage")
+    }
+
+    /// Looks for a grant that allows the request, and returns the kind of grantee that it names. `id` is the
+    /// unique id of the caller's user or role, and `user_or_role` says which of the two that is.
+    fn find_grant(&self, key: &Key, id: &str, user_or_role: Grantee) -> Option<Grantee> {
+        let principal = self.request.context.caller.principal();
+        let root = ["arn:aws:iam::", principal.account().as_str(), ":root"].concat();
+        // A grant identifies a session by the id of its role.
+        let session = SessionArn::of(principal.arn()).map(|session| session.with_role(id).to_string());
+        let grantees = match &session {
+            Some(session) => [session.as_str(), id, &root],
+            None => [id, principal.arn(), &root],
+        };
+
+        let grantee = match find_grantee(self.state, self.request, key.name, &grantees)? {
+            named if named == root => Grantee::Account,
+            named if Some(named) == session.as_deref() => Grantee::Session,
+            _ => user_or_role,
+        };
+        Some(grantee)
     }
 }
 
