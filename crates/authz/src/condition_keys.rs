@@ -183,9 +183,12 @@ fn covers(pattern: &str, action: &str) -> bool {
 }
 
 fn lists(names: &[&str], key: &str) -> bool {
-    names.iter().any(|name| match name.ends_with(['/', ':']) {
-        true => starts_with(key, name),
-        false => name.eq_ignore_ascii_case(key),
+    names.iter().any(|name| {
+        if name.ends_with(['/', ':']) {
+            starts_with(key, name)
+        } else {
+            name.eq_ignore_ascii_case(key)
+        }
     })
 }
 

@@ -114,9 +114,10 @@ impl<'a> RequestFacts<'a> {
             "calleraccount" => one(self.request.context.caller.principal().account().to_string()),
             "encryptioncontextkeys" => {
                 let names: Vec<_> = self.context().map(|(name, _)| name.into()).collect();
-                match names.is_empty() {
-                    true => Fact::Absent,
-                    false => Fact::Many(names),
+                if names.is_empty() {
+                    Fact::Absent
+                } else {
+                    Fact::Many(names)
                 }
             }
             "requestalias" => match self.resource {
@@ -160,14 +161,7 @@ impl<'a> RequestFacts<'a> {
     fn global_fact(&self, name: &str) -> Fact<'_> {
         let context = self.request.context;
         if let Some(tag) = name.strip_prefix("resourcetag/") {
-            let tags = self.key().map(|key| &key.tags);
-            let tags = tags.or_else(|| Some(&self.iam_resource()?.tags));
-            // A key that is being created has the tags of the request.
-            let tags = tags.or(self
-                .request
-                .tags
-                .filter(|_| self.is_one_of(&[Operation::CreateKey])));
-            return self.cache.resource_tags.get(pairs_of(tags), tag);
+            return self.cache.resource_tags.get(pairs_of(self.resource_tags()), tag);
         }
         let session = match &context.caller {
             Caller::Session(session) => Some(session),
@@ -279,6 +273,20 @@ impl<'a> RequestFacts<'a> {
         }
     }
 
+    /// Returns the tags of the key or IAM resource. A key that is being created has the tags of the request.
+    fn resource_tags(&self) -> Option<&'a Tags> {
+        if let Some(key) = self.key() {
+            return Some(&key.tags);
+        }
+        if let Some(row) = self.iam_resource() {
+            return Some(&row.tags);
+        }
+        if self.is_one_of(&[Operation::CreateKey]) {
+            return self.request.tags;
+        }
+        None
+    }
+
     /// The service that acts on the caller's behalf, if any.
     fn via(&self) -> Option<&Via> {
         match &self.request.context.caller {
@@ -303,13 +311,15 @@ impl<'a> RequestFacts<'a> {
         if let Some(tag) = name.strip_prefix("resourcetag/") {
             return self.cache.resource_tags.get(pairs_of(Some(&row.tags)), tag);
         }
-        let boundary = row.boundary.filter(|_| name == "permissionsboundary");
-        match boundary.filter(|_| reads_boundary(self.request.action.name())) {
-            Some(id) => BuiltInPolicy::of(&id)
+        if name != "permissionsboundary" {
+            return Fact::Absent;
+        }
+        match row.boundary {
+            Some(id) if reads_boundary(self.request.action.name()) => BuiltInPolicy::of(&id)
                 .map(BuiltInPolicy::arn)
                 .or_else(|| self.state.iam_resource(&id).map(|policy| policy.arn()))
                 .map_or(Fact::Absent, one),
-            None => Fact::Absent,
+            _ => Fact::Absent,
         }
     }
 
@@ -339,7 +349,11 @@ fn one(value: String) -> Fact<'static> {
 }
 
 fn key_fact(key: &Key, name: &str) -> Fact<'static> {
-    let copy = key.multi_region.as_ref().filter(|_| key.owner().is_none());
+    let copy = if key.owner().is_none() {
+        key.multi_region.as_ref()
+    } else {
+        None
+    };
     match name {
         "keyspec" => Fact::One(key.spec.as_str().into()),
         "keyusage" => Fact::One(key.usage.as_str().into()),
@@ -362,11 +376,13 @@ fn pairs_of(tags: Option<&Tags>) -> impl Iterator<Item = (&str, &str)> {
 /// Formats a time like `2026-12-24T13:49:32Z`.
 fn iso_8601(time: Timestamp) -> String {
     let seconds = time.0 / 1_000;
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let second = seconds % 86_400;
     // Count days from 1 March of year 0, in eras of 400 years (Howard Hinnant, "chrono-Compatible Low-Level
     // Date Algorithms").
     let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
+    let era = shifted / 146_097;
+    let day_of_era = shifted % 146_097;
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month_from_march = (5 * day_of_year + 2) / 153;
@@ -377,7 +393,8 @@ fn iso_8601(time: Timestamp) -> String {
         month_from_march - 9
     };
     let year = era * 400 + year_of_era + u64::from(month <= 2);
-    let (hour, minute) = (second / 3_600, second / 60 % 60);
+    let hour = second / 3_600;
+    let minute = second / 60 % 60;
     format!(
         "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{:02}Z",
         second % 60

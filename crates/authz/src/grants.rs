@@ -27,7 +27,7 @@ pub(crate) fn find_grantee<'a>(
     let mut known = grantees.iter().copied().filter(|grantee| !grantee.is_empty());
     if operation == GrantOperation::RetireGrant {
         let grant = request.grant?;
-        let own = Some(&grant.grantee).filter(|_| grant.operations.contains(&operation));
+        let own = grant.operations.contains(&operation).then_some(&grant.grantee);
         return known.find(|grantee| {
             own.into_iter()
                 .chain(&grant.retiring)

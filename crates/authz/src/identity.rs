@@ -205,9 +205,10 @@ impl Decision {
             .iter()
             .filter(|(id, _)| id.kind() != IamKind::Policy);
         let is_as_read = holders.all(|(id, read)| state.iam_resource(id).map(|row| row.revision) == *read);
-        let row = state
-            .iam_resource(&principal_id(state, caller)?)
-            .filter(|_| is_as_read)?;
+        if !is_as_read {
+            return None;
+        }
+        let row = state.iam_resource(&principal_id(state, caller)?)?;
         policy_name(state, row, index)
     }
 }

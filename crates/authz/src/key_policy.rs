@@ -58,11 +58,12 @@ pub fn role_of_session<'s>(state: &'s State, arn: &str) -> Option<&'s Arc<IamRes
 /// Finds the role of a session ARN by name or unique id.
 fn role_of<'s>(state: &'s State, session: SessionArn<'_>) -> Option<&'s Arc<IamResource>> {
     let account = session.account.parse().ok()?;
-    match session.has_role_id() {
-        true => principal_with_id(state, session.role).filter(|role| role.account == account),
-        false => state
+    if session.has_role_id() {
+        principal_with_id(state, session.role).filter(|role| role.account == account)
+    } else {
+        state
             .iam_named(account, IamKind::Role, session.role)
-            .filter(|role| role.name == session.role),
+            .filter(|role| role.name == session.role)
     }
 }
 
@@ -133,8 +134,10 @@ pub fn stored_policy(
         ));
     }
     let stored = with_principals(text, |name| {
-        let session = stored_session_arn(state, name).filter(|_| sessions_by_id);
-        session.or_else(|| find_principal(state, name).map(|row| row.id.to_string()))
+        if sessions_by_id && let Some(session) = stored_session_arn(state, name) {
+            return Some(session);
+        }
+        find_principal(state, name).map(|row| row.id.to_string())
     });
     Ok(without_empty_principal_lists(stored))
 }

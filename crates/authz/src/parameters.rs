@@ -91,9 +91,10 @@ impl Parameter {
 }
 
 pub(crate) const fn constraint_type(constraint: &GrantConstraint) -> &'static str {
-    match constraint.is_subset {
-        true => "EncryptionContextSubset",
-        false => "EncryptionContextEquals",
+    if constraint.is_subset {
+        "EncryptionContextSubset"
+    } else {
+        "EncryptionContextEquals"
     }
 }
 

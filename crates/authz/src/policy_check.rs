@@ -115,9 +115,10 @@ impl<'a> PolicyChecker<'a> {
             "aws:sourcearn" | "aws:sourceaccount" if self.context.services.is_empty() => Vec::new(),
             _ => return KeyValues::Any,
         };
-        match values.is_empty() {
-            true => KeyValues::Absent("is never present, because no service is configured"),
-            false => KeyValues::OneOf(values),
+        if values.is_empty() {
+            KeyValues::Absent("is never present, because no service is configured")
+        } else {
+            KeyValues::OneOf(values)
         }
     }
 

@@ -133,13 +133,14 @@ fn session_policy_limits_a_grant_to_the_role_but_not_to_the_session() {
     for is_to_session in [false, true] {
         let mut account = Account::new();
         let role = account.create_role("job", 1);
-        let grant = match is_to_session {
-            true => account.grant_to(
+        let grant = if is_to_session {
+            account.grant_to(
                 &role.session_arn("one").replace("job", role.id.as_str()),
                 None,
                 &[Encrypt],
-            ),
-            false => account.grant_to(&role.arn(), Some(role.id), &[Encrypt]),
+            )
+        } else {
+            account.grant_to(&role.arn(), Some(role.id), &[Encrypt])
         };
         account.create_grant(grant);
         let limited = Session {
