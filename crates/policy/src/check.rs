@@ -109,7 +109,11 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         (Ok(document), Ok(json)) => (document, json),
         (Err(malformed), _) | (_, Err(malformed)) => return vec![rejected(malformed.to_string())],
     };
-    let open_provider = document.unrestricted_provider().filter(|_| kind == Kind::Trust);
+    let open_provider = if kind == Kind::Trust {
+        document.unrestricted_provider()
+    } else {
+        None
+    };
     let open_provider = open_provider.map(|provider| {
         let provider = quoted(provider.rsplit(':').next().unwrap_or(provider));
         rejected(format!(
@@ -196,11 +200,13 @@ impl<'a> Checker<'a> {
         let mut is_listed = vec![false; all.len()];
         let mut unknown = Vec::new();
         for written in self.json.texts("Action").chain(self.json.texts("NotAction")) {
-            let (pattern, mut exists) = (written.to_ascii_lowercase(), false);
+            let pattern = written.to_ascii_lowercase();
+            let mut exists = false;
             let start = arn::literal_start(&pattern);
             for (action, is_listed) in all.iter().zip(&mut is_listed) {
                 if action.starts_with(start) && may_equal(&pattern, action) {
-                    (*is_listed, exists) = (true, true);
+                    *is_listed = true;
+                    exists = true;
                 }
             }
             if !exists {
@@ -213,6 +219,13 @@ impl<'a> Checker<'a> {
             .zip(is_listed)
             .filter(|(_, is_listed)| *is_listed != is_negated);
         let covered: Vec<&str> = covered.map(|(action, _)| action.as_str()).collect();
+
+        self.report_unknown_actions(unknown, &covered);
+        covered
+    }
+
+    /// Reports the written actions that match no existing one, and a statement that covers no action.
+    fn report_unknown_actions(&mut self, mut unknown: Vec<&str>, covered: &[&str]) {
         // Actions of other AWS services are harmless in a statement that also lists an existing action.
         unknown.retain(|action| covered.is_empty() || self.is_of_own_service(action));
         let listed = match unknown.as_slice() {
@@ -228,7 +241,6 @@ impl<'a> Checker<'a> {
         } else if !unknown.is_empty() {
             self.report(Problem::Action, format!("{listed}: no such action applies here"));
         }
-        covered
     }
 
     /// Whether an action pattern belongs to a service that this kind of policy applies to.
@@ -263,9 +275,12 @@ impl<'a> Checker<'a> {
         let principals = self.compiled.principals.as_ref();
         let allows_only_services = self.compiled.effect == Effect::Allow
             && principals.is_some_and(|principals| principals.names.iter().all(is_service));
-        let values_of = |key: &str| match allows_only_services && ON_BEHALF_KEYS.contains(&key) {
-            true => KeyValues::Absent("is absent when a service calls in its own name"),
-            false => self.environment.key_values(key, actions, self.kind),
+        let values_of = |key: &str| {
+            if allows_only_services && ON_BEHALF_KEYS.contains(&key) {
+                KeyValues::Absent("is absent when a service calls in its own name")
+            } else {
+                self.environment.key_values(key, actions, self.kind)
+            }
         };
         let conditions = &self.compiled.conditions;
         let constant = conditions

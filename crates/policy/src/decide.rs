@@ -153,10 +153,9 @@ impl Evaluation<'_, '_> {
             };
             let is_wider = widest.is_none_or(|access| access.matched < matched);
             if is_wider && self.holds(compiled, Layer::Resource)? == Truth::True {
-                let (layer, document) = (Layer::Resource, 0);
                 let reason = Some(Reason::Allowed(Statement {
-                    layer,
-                    document,
+                    layer: Layer::Resource,
+                    document: 0,
                     statement,
                 }));
                 widest = Some(ResourceAccess { matched, reason });

@@ -213,7 +213,9 @@ fn principals(statements: &[Statement]) -> Vec<PrincipalName> {
 /// Counts the characters that AWS's policy size limits apply to: everything except white space outside
 /// strings.
 pub fn counted_length(text: &str) -> usize {
-    let (mut count, mut in_string, mut escaped) = (0, false, false);
+    let mut count = 0;
+    let mut in_string = false;
+    let mut escaped = false;
     for character in text.chars() {
         if in_string || !character.is_ascii_whitespace() {
             count += 1;

@@ -117,9 +117,10 @@ fn match_principal(
         (PrincipalName::Arn(arn), CallerKind::Session { role_arn, role_id }) => {
             let id = (policy.ids)(arn);
             if let Some(named) = SessionArn::of(arn) {
-                return own(match named.has_role_id() {
-                    true => SessionArn::of(caller.arn).is_some_and(|own| own.with_role(role_id) == named),
-                    false => arn == caller.arn && id.is_none_or(|stored_id| stored_id == role_id),
+                return own(if named.has_role_id() {
+                    SessionArn::of(caller.arn).is_some_and(|own| own.with_role(role_id) == named)
+                } else {
+                    arn == caller.arn && id.is_none_or(|stored_id| stored_id == role_id)
                 });
             }
             id.map_or(arn == role_arn, |stored_id| stored_id == role_id)

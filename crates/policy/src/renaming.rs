@@ -17,16 +17,15 @@ pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String
         renamed.push_str(before);
         let (token, after) = from.split_at(token_bytes(from));
         rest = after;
-        let new = match token.len() {
-            1 => {
-                cursor.advance(token);
-                None
+        let mut new = None;
+        if token.len() == 1 {
+            cursor.advance(token);
+        } else if let Ok(string) = serde_json::from_str::<String>(token) {
+            let is_principal = cursor.is_principal(&string);
+            if is_principal {
+                new = rename(&string);
             }
-            _ => serde_json::from_str::<String>(token)
-                .ok()
-                .filter(|string| cursor.is_principal(string))
-                .and_then(|name| rename(&name)),
-        };
+        }
         match new.and_then(|name| serde_json::to_string(&name).ok()) {
             Some(name) => renamed.push_str(&name),
             None => renamed.push_str(token),

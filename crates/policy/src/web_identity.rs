@@ -157,8 +157,10 @@ impl Facts for Attempt<'_> {
     fn fact(&self, key: &str) -> Fact<'_> {
         let is_supplied =
             self.stranger.claim(key).is_some() || self.stranger.is_common(key) || key == "aws:sourceip";
-        let value = self.value.filter(|_| is_supplied);
-        value.map_or(Fact::Absent, |value| Fact::One(value.into()))
+        if !is_supplied {
+            return Fact::Absent;
+        }
+        self.value.map_or(Fact::Absent, |value| Fact::One(value.into()))
     }
 }
 

@@ -65,7 +65,8 @@ impl Pattern {
             return Ok(false);
         }
         context.charge_bytes(literal)?;
-        let (before, after) = (text.len() - self.tail, self.bytes.len() - self.tail);
+        let before = text.len() - self.tail;
+        let after = self.bytes.len() - self.tail;
         if text[..self.head] != self.bytes[..self.head] || text[before..] != self.bytes[after..] {
             return Ok(false);
         }
@@ -96,7 +97,8 @@ struct Middle<'a> {
 
 impl Middle<'_> {
     fn matches(&self, context: &mut Context<'_>) -> Result<bool, BudgetExhausted> {
-        let (mut p, mut t) = (0, 0);
+        let mut p = 0;
+        let mut t = 0;
         // The backtracking point: the pattern offset after the last `*`, and the text offset after what that
         // `*` has consumed.
         let mut last: Option<(usize, usize)> = None;
@@ -120,7 +122,8 @@ impl Middle<'_> {
                     Some((resume, consumed)) if self.may_consume(consumed) => {
                         let consumed = consumed + character_bytes(self.text[consumed]);
                         last = Some((resume, consumed));
-                        (p, t) = (resume, consumed);
+                        p = resume;
+                        t = consumed;
                     }
                     _ => return Ok(false),
                 },

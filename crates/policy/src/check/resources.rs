@@ -33,11 +33,12 @@ impl Checker<'_> {
             let Some(arn) = ArnPattern::of(text).filter(|arn| arn.defect().is_none()) else {
                 continue;
             };
-            let why = match is_relevant(text) {
-                true => self.why_unmatched(text, &arn, actions),
-                false => {
-                    (!is_shared).then_some("none of the statement's actions applies to that service here")
-                }
+            let why = if is_relevant(text) {
+                self.why_unmatched(text, &arn, actions)
+            } else if is_shared {
+                None
+            } else {
+                Some("none of the statement's actions applies to that service here")
             };
             if let Some(why) = why {
                 self.report(
@@ -65,24 +66,22 @@ impl Checker<'_> {
         if !regions.any(|region| may_equal(arn.region, region)) {
             return Some("neither this region nor a paired one has that name");
         }
-        if self.kind != Kind::Key
+        let covers_kmip_objects = self.kind != Kind::Key
             && may_start_with(arn.resource, "kmip/")
-            && actions.iter().any(|action| action.starts_with("kms:kmip"))
-        {
+            && actions.iter().any(|action| action.starts_with("kms:kmip"));
+        if covers_kmip_objects {
             return None;
         }
         if !may_start_with(arn.resource, "key/") {
-            return match may_start_with(arn.resource, "alias/") {
-                true if self.kind != Kind::Key
-                    && actions.iter().any(|action| ALIAS_ACTIONS.contains(action)) =>
-                {
-                    None
-                }
-                true => {
-                    Some("these actions are authorized on the key, not on its alias; use kms:RequestAlias")
-                }
-                false => Some("the resource part of a KMS ARN begins with key/ or alias/"),
-            };
+            if !may_start_with(arn.resource, "alias/") {
+                return Some("the resource part of a KMS ARN begins with key/ or alias/");
+            }
+            let covers_aliases =
+                self.kind != Kind::Key && actions.iter().any(|action| ALIAS_ACTIONS.contains(action));
+            if covers_aliases {
+                return None;
+            }
+            return Some("these actions are authorized on the key, not on its alias; use kms:RequestAlias");
         }
         let key_id = arn.resource.strip_prefix("key/");
         if key_id.is_some_and(|id| literal_start(id) == id && id.len() != KEY_ID_CHARS) {

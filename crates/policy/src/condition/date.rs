@@ -78,7 +78,8 @@ fn time_of_day(text: &str) -> Option<(i64, i64)> {
 /// Converts `HH:MM` to seconds.
 fn hours_and_minutes(text: &str) -> Option<i64> {
     let (hours, minutes) = text.split_once(':')?;
-    let (hours, minutes) = (digits(hours, 2)?, digits(minutes, 2)?);
+    let hours = digits(hours, 2)?;
+    let minutes = digits(minutes, 2)?;
     (hours < 24 && minutes < 60).then_some(hours * 3600 + minutes * 60)
 }
 
