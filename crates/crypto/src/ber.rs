@@ -21,7 +21,10 @@ struct Element {
 /// Returns `None` if the input is not valid BER.
 pub(crate) fn private_key_to_der(ber: &[u8]) -> Option<SecretBytes> {
     let mut rest = ber;
-    let element = read(&mut rest, 0).filter(|_| rest.is_empty())?;
+    let element = read(&mut rest, 0)?;
+    if !rest.is_empty() {
+        return None;
+    }
     let mut der = Zeroizing::new(Vec::with_capacity(ber.len()));
     element.write_to(&mut der);
     Some(SecretBytes::copy_of(&der))
@@ -45,7 +48,10 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
     // Allocate the maximum size up front, so that reallocation leaves no copies of the key in memory.
     let mut contents = Zeroizing::new(Vec::with_capacity(body.len()));
     if tag & CONSTRUCTED == 0 {
-        contents.extend_from_slice(Some(body).filter(|_| !is_indefinite)?);
+        if is_indefinite {
+            return None;
+        }
+        contents.extend_from_slice(body);
         return Some(convert_inner_key(Element { tag, contents }, depth));
     }
     let is_constructed_string = tag == OCTET_STRING | CONSTRUCTED;
@@ -59,10 +65,13 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
             _ => {}
         }
         let part = read(&mut body, depth + 1)?;
-        match is_constructed_string {
-            true if part.tag != OCTET_STRING => return None,
-            true => contents.extend_from_slice(&part.contents),
-            false => part.write_to(&mut contents),
+        if is_constructed_string {
+            if part.tag != OCTET_STRING {
+                return None;
+            }
+            contents.extend_from_slice(&part.contents);
+        } else {
+            part.write_to(&mut contents);
         }
     }
     let tag = if is_constructed_string { OCTET_STRING } else { tag };

@@ -103,7 +103,8 @@ impl EnvelopeKey {
         scratch: &mut Vec<u8>,
     ) -> Result<([u8; COMMITMENT_BYTES], SingleUseKey), CryptoError> {
         let context = [salted_prefix, self.bound.as_ref()];
-        let (mut commitment, mut key) = ([0; COMMITMENT_BYTES], Zeroizing::new([0; 32]));
+        let mut commitment = [0; COMMITMENT_BYTES];
+        let mut key = Zeroizing::new([0; 32]);
         derive_into(&self.key, COMMIT_LABEL, context, scratch, &mut commitment)?;
         derive_into(&self.key, MESSAGE_LABEL, context, scratch, &mut key)?;
         Ok((commitment, SingleUseKey::new(&key)?))
@@ -161,7 +162,8 @@ fn derive_into(
     scratch: &mut Vec<u8>,
     output: &mut [u8; 32],
 ) -> Result<(), CryptoError> {
-    let (counter, length) = (1_u32.to_be_bytes(), OUTPUT_BITS.to_be_bytes());
+    let counter = 1_u32.to_be_bytes();
+    let length = OUTPUT_BITS.to_be_bytes();
     let input = join(&[&counter, label, &[0], start, end, &length], scratch);
     hmac::sign_to_buffer(key, input, output)
         .map_err(|_| CryptoError::Library("SP 800-108 derivation failed"))?;

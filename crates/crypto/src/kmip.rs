@@ -108,7 +108,8 @@ impl KmipMaterial {
         aad: &[u8],
         plaintext: &[u8],
     ) -> Result<Vec<u8>, CryptoError> {
-        let (nonce, mut buffer) = (Nonce::assume_unique_for_key(iv), SecretBytes::copy_of(plaintext));
+        let nonce = Nonce::assume_unique_for_key(iv);
+        let mut buffer = SecretBytes::copy_of(plaintext);
         let tag = self
             .gcm_key()
             .and_then(|key| key.seal_in_place_separate_tag(nonce, Aad::from(aad), buffer.expose_mut()))
@@ -126,7 +127,8 @@ impl KmipMaterial {
         aad: &[u8],
         ciphertext: &[u8],
     ) -> Result<SecretBytes, CryptoError> {
-        let (nonce, mut buffer) = (Nonce::assume_unique_for_key(iv), SecretBytes::copy_of(ciphertext));
+        let nonce = Nonce::assume_unique_for_key(iv);
+        let mut buffer = SecretBytes::copy_of(ciphertext);
         self.gcm_key()
             .and_then(|key| key.open_in_place(nonce, Aad::from(aad), buffer.expose_mut()))
             .map(|plaintext| SecretBytes::copy_of(plaintext))

@@ -97,7 +97,8 @@ impl MlKemMaterial {
             .encapsulation_key()
             .and_then(|key| key.key_bytes())
             .map_err(failed)?;
-        let (decapsulation, encapsulation) = (decapsulation.as_ref(), encapsulation.as_ref());
+        let decapsulation = decapsulation.as_ref();
+        let encapsulation = encapsulation.as_ref();
         let length = decapsulation.len() + encapsulation.len();
         let mut bytes = SecretBytes::new(vec![0; length].into_boxed_slice());
         let (dk, ek) = bytes.expose_mut().split_at_mut(decapsulation.len());

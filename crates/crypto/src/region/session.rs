@@ -137,14 +137,13 @@ mod tests {
     #[test]
     fn session_decrypts_only_in_the_destination_region() {
         let rng = &mut test_rng();
-        let (source, destination, third) = (
-            region_incarnation("us-east-1"),
-            region_incarnation("eu-west-1"),
-            region_incarnation("sa-east-1"),
-        );
+        let source = region_incarnation("us-east-1");
+        let destination = region_incarnation("eu-west-1");
+        let third = region_incarnation("sa-east-1");
         let signing_key = RegionSigningKey::generate(rng).unwrap();
         let recipient = HpkeKeyPair::generate(3, rng).unwrap();
-        let (id, other) = (AccessKeyId::temporary([1; 10]), AccessKeyId::temporary([2; 10]));
+        let id = AccessKeyId::temporary([1; 10]);
+        let other = AccessKeyId::temporary([2; 10]);
         let own = SessionKeyContext {
             cluster: "concord",
             source: &source,

@@ -40,10 +40,8 @@ pub struct Parts<'a> {
 impl Parts<'_> {
     /// Returns the lengths of the IV and of the metadata, if all parts have valid lengths.
     fn checked_lengths(&self) -> Option<(u8, u8)> {
-        let (iv, metadata) = (
-            u8::try_from(self.iv.len()).ok()?,
-            u8::try_from(self.metadata.len()).ok()?,
-        );
+        let iv = u8::try_from(self.iv.len()).ok()?;
+        let metadata = u8::try_from(self.metadata.len()).ok()?;
         let plaintext_bytes = self.body.len().checked_sub(CIPHERTEXT_OVERHEAD_BYTES)?;
         let is_valid = IV_LENGTHS.contains(&iv)
             && metadata <= METADATA_BYTES_MAX

@@ -63,10 +63,8 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
         let signer = signer.expect("a signing key");
         let pair = vector.secret("hpke_private_key");
         let pair = HpkeKeyPair::from_private_bytes(vector.number("hpke_key_id"), &pair).expect("a pair");
-        let (source, destination) = (
-            vector.region_incarnation("source_region", "source_incarnation"),
-            vector.region_incarnation("destination_region", "destination_incarnation"),
-        );
+        let source = vector.region_incarnation("source_region", "source_incarnation");
+        let destination = vector.region_incarnation("destination_region", "destination_incarnation");
         let context = AccessKeyShipmentContext {
             cluster: vector.text("cluster"),
             source: &source,
