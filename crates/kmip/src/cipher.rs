@@ -74,17 +74,12 @@ impl Cipher<'_> {
     fn gcm(&self, rng: &mut dyn CryptoRng) -> Result<Vec<Item>, Failure> {
         let payload = &self.request.payload;
         let mut allowed = [&FIELDS[..], &[tag::AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA]].concat();
-        allowed.extend((!self.encrypts).then_some(tag::AUTHENTICATED_ENCRYPTION_TAG));
+        if !self.encrypts {
+            allowed.push(tag::AUTHENTICATED_ENCRYPTION_TAG);
+        }
         payload.allow_only(&allowed)?;
         let given_tag = payload.optional(tag::AUTHENTICATED_ENCRYPTION_TAG, Item::bytes)?;
-        let length = |tag| self.parameters.optional(tag, |field| Ok(field.count()? as usize));
-        // The specification counts the IV in bits, but OpenBao counts it in bytes.
-        if length(tag::IV_LENGTH)?.is_some_and(|length| ![GCM_IV_BYTES, GCM_IV_BYTES * 8].contains(&length))
-            || length(tag::TAG_LENGTH)?.is_some_and(|length| length != GCM_TAG_BYTES)
-            || given_tag.is_some_and(|given| given.len() != GCM_TAG_BYTES)
-        {
-            return Err(Reason::InvalidField.because("GCM needs an IV of 12 bytes and a tag of 16 bytes"));
-        }
+        self.check_gcm_lengths(given_tag)?;
         let data = payload.field(tag::DATA)?.bytes()?;
         let aad = payload
             .optional(tag::AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA, Item::bytes)?
@@ -96,13 +91,33 @@ impl Cipher<'_> {
             return Ok(vec![tag::DATA.bytes(plaintext.expose())]);
         }
         let mut ciphertext = self.material.encrypt_gcm(iv, aad, data)?;
-        let separate_tag = (self.request.version >= Version(4))
-            .then(|| tag::AUTHENTICATED_ENCRYPTION_TAG.bytes(&ciphertext.split_off(data.len())));
+        let separate_tag = if self.request.version >= Version(4) {
+            let tag_bytes = ciphertext.split_off(data.len());
+            Some(tag::AUTHENTICATED_ENCRYPTION_TAG.bytes(&tag_bytes))
+        } else {
+            None
+        };
         Ok([tag::DATA.bytes(&ciphertext)]
             .into_iter()
             .chain(generated_iv)
             .chain(separate_tag)
             .collect())
+    }
+
+    /// Rejects parameters that ask for another length of IV or tag, and a given tag of another length.
+    fn check_gcm_lengths(&self, given_tag: Option<&[u8]>) -> Result<(), Failure> {
+        let length = |tag| self.parameters.optional(tag, |field| Ok(field.count()? as usize));
+        // The specification counts the IV in bits, but OpenBao counts it in bytes.
+        let is_wrong_for_iv = |length| ![GCM_IV_BYTES, GCM_IV_BYTES * 8].contains(&length);
+        let is_wrong_for_tag = |length| length != GCM_TAG_BYTES;
+
+        if length(tag::IV_LENGTH)?.is_some_and(is_wrong_for_iv)
+            || length(tag::TAG_LENGTH)?.is_some_and(is_wrong_for_tag)
+            || given_tag.is_some_and(|given| is_wrong_for_tag(given.len()))
+        {
+            return Err(Reason::InvalidField.because("GCM needs an IV of 12 bytes and a tag of 16 bytes"));
+        }
+        Ok(())
     }
 
     /// Returns the request's IV, or else a random one and the field that reports it.

@@ -89,7 +89,8 @@ pub(crate) fn read(
         .all(tag::ATTRIBUTE)
         .map(Attribute::parse)
         .collect::<Result<_, _>>()?;
-    let (history, others): (Vec<_>, Vec<_>) = (attributes.into_iter())
+    let (history, others): (Vec<_>, Vec<_>) = attributes
+        .into_iter()
         .filter(|attribute| !RECOMPUTED.contains(&attribute.name))
         .partition(|attribute| HISTORY.contains(&attribute.name));
     let register = tag::REQUEST_PAYLOAD.structure([

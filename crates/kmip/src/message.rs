@@ -242,9 +242,9 @@ impl Batch {
             Ok(fields) => result_item(&self.echoed, Ok(fields)),
             Err(failure) => result_item(&self.echoed, Err(&failure)),
         };
-        if item.field(tag::RESPONSE_PAYLOAD).is_ok()
-            && self.response_bytes + item.encoded_len() > self.response_bytes_max
-        {
+        let is_too_large = item.field(tag::RESPONSE_PAYLOAD).is_ok()
+            && self.response_bytes + item.encoded_len() > self.response_bytes_max;
+        if is_too_large {
             let failure =
                 Reason::ResponseTooLarge.because(format!("the limit is {} bytes", self.response_bytes_max));
             item = result_item(&self.echoed, Err(&failure));

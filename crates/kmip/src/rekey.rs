@@ -99,7 +99,8 @@ impl Scope<'_> {
             LINK | PROCESS_START_DATE | PROTECT_STOP_DATE => false,
             other => !attributes::is_derived(other),
         };
-        (attributes::names(key, old, self.now).into_iter())
+        attributes::names(key, old, self.now)
+            .into_iter()
             .filter(is_copied)
             .flat_map(|name| attributes::instances(key, old, name, self.now))
             .chain(
@@ -113,7 +114,9 @@ impl Scope<'_> {
     /// Returns the replacement that an earlier attempt has stored, if the old key still has its names.
     pub fn unfinished_replacement(&self, request: &Request) -> Option<KeyName> {
         let (old, object) = self.target(request)?;
-        (object.labels().filter(KmipLabel::is_unique))
+        object
+            .labels()
+            .filter(KmipLabel::is_unique)
             .flat_map(|label| self.with_label(label))
             .find_map(|(key, other)| (other.replaces == Some(old.name)).then_some(key.name))
     }
