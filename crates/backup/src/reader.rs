@@ -149,7 +149,8 @@ impl<R: Read> Reader<R> {
         let Some((id, head)) = head.filter(|(id, _)| check_of(id, 0, kind, &body) == check) else {
             return Err(damaged);
         };
-        (reader.id, reader.head) = (id, head);
+        reader.id = id;
+        reader.head = head;
         Ok(reader)
     }
 
@@ -184,7 +185,8 @@ impl<R: Read> Reader<R> {
         if self.ended {
             return Ok(None);
         }
-        let (number, damaged) = (self.next, self.damaged());
+        let number = self.next;
+        let damaged = self.damaged();
         let digest = self.digest.clone().finalize().into();
         let (kind, check, body) = self.frame()?;
         if check_of(&self.id, number, kind, &body) != check {
@@ -213,7 +215,8 @@ impl<R: Read> Reader<R> {
         let signed = signed_fields(&self.id, tail.rows, digest);
         let verified = RegionVerifyingKey::from_bytes(key).verify(&signed, &Signature(signature));
         verified.map_err(|_| Damage::Signature)?;
-        (self.rows, self.ended) = (tail.rows, true);
+        self.rows = tail.rows;
+        self.ended = true;
         Ok(())
     }
 
@@ -234,12 +237,15 @@ impl<R: Read> Reader<R> {
         if !try_fill(&mut self.file, &mut header)? {
             return Err(cut);
         }
-        let (kind, rest) = (header[0], &header[1..]);
+        let kind = header[0];
+        let rest = &header[1..];
         let (length, check) = rest.split_at(4);
         let length = length.try_into().map_or(u32::MAX, u32::from_be_bytes) as usize;
         let check = check.try_into().map_err(|_| self.damaged())?;
-        let kind = Kind::from_byte(kind).filter(|_| length <= FRAME_BYTES_MAX);
-        let kind = kind.ok_or(self.damaged())?;
+        if length > FRAME_BYTES_MAX {
+            return Err(self.damaged());
+        }
+        let kind = Kind::from_byte(kind).ok_or(self.damaged())?;
         let mut body = vec![0; length];
         if !try_fill(&mut self.file, &mut body)? {
             return Err(cut);

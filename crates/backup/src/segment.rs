@@ -83,17 +83,17 @@ impl<R: Read> Reader<R> {
         let mut indexes = head.segment.as_ref().ok_or(Damage::NotASegment)?.first_index..=head.log_index;
         while let Some(frame) = self.next_plaintext(key)? {
             for row in rows(frame.expose()) {
-                let entry = row.and_then(Entry::decode);
-                visit(
-                    entry
-                        .filter(|entry| indexes.next() == Some(entry.index))
-                        .ok_or(Damage::Entries)?,
-                )?;
+                let entry = row.and_then(Entry::decode).ok_or(Damage::Entries)?;
+                let expected = indexes.next();
+                if expected != Some(entry.index) {
+                    return Err(Damage::Entries.into());
+                }
+                visit(entry)?;
             }
         }
-        match indexes.is_empty() {
-            true => Ok(()),
-            false => Err(Damage::Entries.into()),
+        if !indexes.is_empty() {
+            return Err(Damage::Entries.into());
         }
+        Ok(())
     }
 }
