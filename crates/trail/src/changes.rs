@@ -61,6 +61,7 @@ impl Evicted {
             .flat_map(|term| index.lines_with(&[term.hash()]))
             .map(|line| index.first + u64::from(line))
             .collect();
+
         let mut evicted = Self {
             copies: Vec::new(),
             damaged: 0,
@@ -68,6 +69,7 @@ impl Evicted {
         if candidates.is_empty() {
             return Ok(evicted);
         }
+
         let mut from = segment.first;
         let mut previous = None;
         while from < segment.next {
@@ -79,6 +81,7 @@ impl Evicted {
                 let fits = link.is_some_and(|link| previous.is_none_or(|digest| digest == link.previous));
                 evicted.damaged += u64::from(!fits);
                 previous = Some(digest_of(line));
+
                 if let Some(link) = link.filter(|link| candidates.contains(&link.sequence)) {
                     evicted
                         .copies
@@ -87,6 +90,7 @@ impl Evicted {
             }
             from = next;
         }
+
         evicted.damaged += u64::from(previous != Some(index.last));
         Ok(evicted)
     }
@@ -132,6 +136,7 @@ pub(crate) fn search(main: &Store, changes: Option<&Store>, query: &Query<'_>) -
     if query.is_filled_by(&found) {
         return Ok(found);
     }
+
     // A copy is dated when it was made, which is later than its original.
     let mut copies = Query {
         terms: [query.terms.as_slice(), &[Term::Copy]].concat(),
@@ -146,6 +151,7 @@ pub(crate) fn search(main: &Store, changes: Option<&Store>, query: &Query<'_>) -
         let originals = lines.iter().filter_map(original);
         found.extend(originals.filter(|line| (query.from_ms..=query.to_ms).contains(&line.ms)));
     }
+
     found.truncate(query.limit);
     Ok(found)
 }
@@ -180,6 +186,7 @@ fn place_of(changes: &Store, origin: u64) -> io::Result<u64> {
     if newest_origin(changes, high)? < origin {
         return Ok(high);
     }
+
     while high - low > 1 {
         let middle = low + (high - low) / 2;
         if newest_origin(changes, middle)? < origin {

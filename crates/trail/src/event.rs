@@ -356,9 +356,11 @@ impl Event<'_> {
         if self.event_type == INTENT || is_own {
             return Vec::new();
         }
+
         let mut terms = Vec::with_capacity(USUAL_TERMS);
         let mut add = |term: Option<Term<'e>>| terms.extend(term.map(&convert));
         let account = |id: &'e str| (!id.is_empty()).then_some(Term::Account(id));
+
         add(Some(Term::Outcomes));
         add(Some(Term::Name(&self.event_name)));
         add(Some(Term::Source(&self.event_source)));
@@ -371,6 +373,7 @@ impl Event<'_> {
             add(identity.user_name.as_deref().map(Term::UserName));
             add(identity.access_key_id.as_deref().map(Term::AccessKey));
         }
+
         for resource in &self.resources {
             add(Some(Term::Resource(&resource.arn)));
             add(resource
@@ -382,6 +385,7 @@ impl Event<'_> {
                 add(account(&resource.account_id));
             }
         }
+
         let is_copy = self.copy_of.is_some();
         if self.error_code.as_deref() == Some(INTERRUPTED) || self.is_automatic() || is_copy {
             add(Some(Term::Id(&self.event_id)));

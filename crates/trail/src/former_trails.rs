@@ -128,6 +128,7 @@ impl FormerTrails {
         let folder = self.folder_of(trail);
         create_folder(&folder)?;
         sync_folder_of(&folder)?;
+
         let mut segments = self
             .store(trail)
             .map(|store| store.closed().clone())
@@ -139,6 +140,7 @@ impl FormerTrails {
             fs::remove_file(raw)?;
             segments.insert(first, packed);
         }
+
         self.publish(trail, segments);
         Ok(())
     }
@@ -164,6 +166,7 @@ impl FormerTrails {
         let Some(node) = writer_of(source)?.filter(|node| *node != own_node) else {
             return Ok(());
         };
+
         let is_own_folder = self.folder.parent() == Some(source);
         let mut folders = vec![
             (changes_of(node), source.join(changes::FOLDER)),
@@ -174,6 +177,7 @@ impl FormerTrails {
             let held = held.filter(|trail| node_of(*trail) != node);
             folders.extend(held.map(|trail| (trail, source.join(FOLDER).join(trail.to_string()))));
         }
+
         for (trail, from) in folders.into_iter().filter(|(_, from)| from.is_dir()) {
             let to = self.folder_of(trail);
             let transferred = transfer(&from, &to, is_own_folder);
@@ -181,6 +185,7 @@ impl FormerTrails {
                 self.remove(trail)?;
             }
             transferred?;
+
             for raw in closed_segments(&to)?
                 .values()
                 .filter(|segment| !segment.is_compressed)
@@ -200,6 +205,7 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
         // Restore first, because a retry after a crash would no longer find the segments here.
         journal::restore(from, from, &PlainDisk)?;
     }
+
     for name in names_in(from)? {
         if ![".jsonl", ".jsonl.lz4", ".index"]
             .iter()
@@ -207,6 +213,7 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
         {
             continue;
         }
+
         let old = from.join(&name);
         let new = to.join(&name);
         if moves {
@@ -216,6 +223,7 @@ fn transfer(from: &Path, to: &Path, moves: bool) -> io::Result<()> {
             File::open(&new)?.sync_all()?;
         }
     }
+
     if !moves {
         journal::restore(from, to, &PlainDisk)?;
     }

@@ -194,6 +194,7 @@ impl Index {
         if self.packed_bytes == 0 {
             return None;
         }
+
         let start = self.blocks.get(block)?;
         let next = self.blocks.get(block + 1);
         Some((
@@ -217,6 +218,7 @@ impl Index {
             let before = std::iter::once(&0).chain(*lines);
             lines.iter().zip(before).map(|(line, before)| line - before)
         });
+
         let ends = self.starts.iter().skip(1).copied().chain([self.bytes]);
         let lengths = self.starts.iter().zip(ends).map(|(start, end)| end - start);
         let stored = Stored {
@@ -230,6 +232,7 @@ impl Index {
             has_outcome_terms: self.has_outcome_terms,
             packed_bytes: self.packed_bytes,
         };
+
         let mut bytes = stored.encode_to_vec();
         let check = Sha256::digest(&bytes);
         bytes.extend_from_slice(check.get(..CHECK_BYTES).unwrap_or_default());
@@ -242,6 +245,7 @@ impl Index {
         if Sha256::digest(bytes).get(..CHECK_BYTES) != Some(check) {
             return None;
         }
+
         let stored = Stored::decode(bytes).ok()?;
         let mut index = Self {
             first: stored.first,
@@ -251,10 +255,12 @@ impl Index {
             has_outcome_terms: stored.has_outcome_terms,
             ..Self::default()
         };
+
         for length in stored.lengths {
             index.starts.push(index.bytes);
             index.bytes = index.bytes.checked_add(length)?;
         }
+
         let mut deltas = stored.lines.into_iter();
         for (term, count) in stored.terms.into_iter().zip(stored.counts) {
             let mut lines = deltas.by_ref().take(count as usize).scan(0_u32, |line, delta| {
@@ -267,6 +273,7 @@ impl Index {
             };
             index.terms.insert(term, lines);
         }
+
         Some(index)
     }
 }

@@ -163,6 +163,7 @@ impl Journal {
 
     fn write_and_sync(&mut self, segment: &File, frame: Frame<'_>) -> io::Result<()> {
         self.disk.write(segment, frame.lines, frame.offset)?;
+
         let Some((file, id)) = &self.file else {
             return self.sync_segment(segment);
         };
@@ -179,6 +180,7 @@ impl Journal {
         if frame.bytes() > FRAME_BYTES_MAX || self.position + frame.bytes() > self.capacity {
             return self.sync_segment(segment);
         }
+
         let bytes = frame.encode(&mut self.buffer);
         self.disk.write(file, bytes, self.position as u64)?;
         self.position += bytes.len();
@@ -230,10 +232,12 @@ fn create(path: &Path, bytes: usize) -> io::Result<(File, FileId)> {
     options.write(true).create(true).truncate(true).mode(0o600);
     options.custom_flags(OFlags::DIRECT.bits().cast_signed());
     let file = options.open(path)?;
+
     let mut zeros = Vec::new();
     let start = align(&mut zeros, bytes);
     zeros.resize(start + bytes, 0);
     file.write_all_at(zeros.get(start..).unwrap_or_default(), 0)?;
+
     file.sync_all()?;
     sync_folder_of(path)?;
     let id = FileId::of(&file)?;

@@ -92,6 +92,7 @@ impl LineWriter {
             out.extend_from_slice(self.event_time.as_bytes());
         }
         out.extend_from_slice(members.unwrap_or_default());
+
         out.extend_from_slice(CHAIN);
         out.extend_from_slice(self.before_sequence.as_bytes());
         // Writing to memory does not fail.
@@ -102,8 +103,10 @@ impl LineWriter {
             base16ct::lower::encode(&self.next.previous.0, &mut digits).unwrap_or_default(),
         );
         out.extend_from_slice(b"\"}}");
+
         let digest = digest_of(out.get(start..).unwrap_or_default());
         out.push(b'\n');
+
         self.next.sequence += 1;
         self.next.previous = digest;
         digest

@@ -62,6 +62,7 @@ impl SegmentMaintenance {
     fn detect_damage(&self, checks: &mut Checks) {
         let store = &self.shared.store;
         let folder = &self.options.folder;
+
         let count = checks.missing.len().min(CHECKED_SEGMENTS_MAX);
         for closed in checks.missing.drain(..count).collect::<Vec<_>>() {
             if closed.path(folder).exists() {
@@ -70,6 +71,7 @@ impl SegmentMaintenance {
                 checks.missing.push_back(closed);
             }
         }
+
         let due = checks.take_due(&store.closed());
         for closed in due.into_values() {
             let path = closed.path(folder);
@@ -77,6 +79,7 @@ impl SegmentMaintenance {
             if let Some(damage) = closed.file.and_then(|known| known.damage(file)) {
                 self.note(&damage.report(&self.shared, &path, closed.first..closed.next));
             }
+
             let closed = ClosedSegment { file, ..closed };
             match file {
                 Some(_) => drop(store.change_closed().insert(closed.first, closed)),
@@ -121,6 +124,7 @@ impl SegmentMaintenance {
                 .map(|oldest| oldest.first)
         };
         let Some(first) = due else { return Ok(false) };
+
         let folder = &self.options.folder;
         let packed = compress(folder, first)?;
         if let Some(closed) = self.shared.store.change_closed().get_mut(&first) {
@@ -128,6 +132,7 @@ impl SegmentMaintenance {
             closed.disk_bytes = packed.disk_bytes;
             closed.file = packed.file;
         }
+
         fs::remove_file(raw_path(folder, first))?;
         Ok(true)
     }
@@ -271,6 +276,7 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
     let raw = File::open(raw_path(folder, first))?;
     let length = u32::try_from(raw.metadata()?.len()).unwrap_or(u32::MAX);
     let mut index = read_index(folder, first, false)?;
+
     let mut text = Vec::new();
     let mut packed = Vec::new();
     for block in 0..index.blocks.len() {
@@ -279,6 +285,7 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
             continue;
         };
         found.packed_start = u32::try_from(packed.len()).map_err(io::Error::other)?;
+
         // `verify` reports the lines of a truncated file.
         text.resize(end.min(length).saturating_sub(found.start) as usize, 0);
         raw.read_exact_at(&mut text, u64::from(found.start))?;
@@ -287,10 +294,12 @@ pub(crate) fn compress(folder: &Path, first: u64) -> io::Result<ClosedSegment> {
         encoder.finish().map_err(io::Error::other)?;
     }
     index.packed_bytes = u32::try_from(packed.len()).map_err(io::Error::other)?;
+
     let encoded = index.encode();
     let path = compressed_path(folder, first);
     write_atomically(&path, &packed)?;
     write_atomically(&index_path(folder, first), &encoded)?;
+
     Ok(ClosedSegment {
         is_compressed: true,
         disk_bytes: (packed.len() + encoded.len()) as u64,

@@ -59,9 +59,11 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         let what = format!("cannot {what} {}", folder.display());
         move |error| TrailError::new(what.clone(), error)
     };
+
     create_folder(folder).map_err(cannot("create"))?;
     let restored = journal::restore(folder, folder, &*options.disk).and_then(|()| journal::remove(folder));
     restored.map_err(cannot("restore the newest lines from the journal in"))?;
+
     let mut closed = closed_segments(folder).map_err(cannot("read"))?;
     let last = closed
         .last_key_value()
@@ -79,6 +81,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
             &options.region,
         )],
     };
+
     let mut active = Index::new(tail.next);
     match last {
         Some((first, true)) => tail.last = read_index(folder, first, true).map_err(cannot("read"))?.last,
@@ -102,6 +105,7 @@ pub(crate) fn open(options: &Options) -> Result<Opened, TrailError> {
         }
         None => {}
     }
+
     record_rollback(options, &mut tail, &mut active, &mut closed);
     Ok(Opened {
         store: Store::new(folder.clone(), closed, active),
@@ -118,6 +122,7 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, ClosedS
         let segment = name.filter(|(_, kind)| matches!(*kind, "jsonl" | "jsonl.lz4"));
         firsts.extend(segment.and_then(|(first, _)| first.parse::<u64>().ok()));
     }
+
     let mut closed = BTreeMap::new();
     for first in firsts {
         let raw = raw_path(folder, first);
@@ -127,6 +132,7 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, ClosedS
             // The node stopped after compressing the segment and before deleting the original.
             fs::remove_file(&raw)?;
         }
+
         let index = read_index(folder, first, is_compressed)?;
         if !is_compressed && index.next() == first && !fs::read(&raw)?.contains(&b'\n') {
             // The node stopped before it wrote the segment's first line. The chain continues from the
@@ -134,6 +140,7 @@ pub(crate) fn closed_segments(folder: &Path) -> io::Result<BTreeMap<u64, ClosedS
             fs::remove_file(&raw)?;
             continue;
         }
+
         let size = |path: &Path| fs::metadata(path).map_or(0, |found| found.len());
         closed.insert(
             first,
@@ -158,11 +165,13 @@ fn resume_segment(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scan
     let path = raw_path(folder, first);
     let bytes = fs::read(&path)?;
     let scanned = scan(first, &bytes);
+
     // If the segment was closed before, its index would lack the lines that are appended now.
     let index = index_path(folder, first);
     if index.exists() {
         fs::remove_file(index)?;
     }
+
     let file = File::options().write(true).mode(0o600).open(&path)?;
     let whole = u64::from(scanned.index.bytes);
     if whole < bytes.len() as u64 {
@@ -170,6 +179,7 @@ fn resume_segment(folder: &Path, first: u64, tail: &mut Tail) -> io::Result<Scan
         file.sync_all()?;
         sync_folder_of(&path)?;
     }
+
     let lines = bytes.get(..scanned.index.bytes as usize).unwrap_or_default();
     let last = lines.split(|byte| *byte == b'\n').rfind(|line| !line.is_empty());
     if let Some(link) = last.and_then(link_of) {
@@ -194,6 +204,7 @@ fn interrupted(folder: &Path, closed: &BTreeMap<u64, ClosedSegment>, scanned: &S
         if scanned.ended.contains(&*event.event_id) || event.event_type != crate::INTENT {
             continue;
         }
+
         event.event_type = CALL.into();
         event.error_code = Some(INTERRUPTED.into());
         event.error_message = Some(NODE_ENDED.into());
@@ -226,6 +237,7 @@ fn record_rollback(
     let Some((known, digest)) = options.known.filter(|(known, _)| *known >= tail.next) else {
         return;
     };
+
     let note = Note::LinesLost {
         from: tail.next,
         through: known,
@@ -233,6 +245,7 @@ fn record_rollback(
     };
     tail.is_damaged = true;
     tail.first.push(Entry::note(&note, &options.region));
+
     if active.next() > active.first {
         closed.insert(active.first, ClosedSegment::of(active, &options.folder));
     }

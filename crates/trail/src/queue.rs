@@ -71,6 +71,7 @@ impl Queue {
                 return Ok(None);
             }
         };
+
         let mut waiting = self.lock();
         if waiting.is_closed {
             return Err(WriteError::Closed);
@@ -80,6 +81,7 @@ impl Queue {
         if is_full {
             return Err(WriteError::Overloaded);
         }
+
         let begins_group = waiting.jobs.is_empty();
         for entry in entries {
             waiting.bytes += entry.json.len();
@@ -89,6 +91,7 @@ impl Queue {
             last.done = Some(done);
         }
         drop(waiting);
+
         Ok(begins_group.then(|| Gathering(self)))
     }
 
@@ -108,15 +111,18 @@ impl Queue {
         if waiting.is_closed && waiting.jobs.is_empty() {
             return None;
         }
+
         let mut bytes = 0;
         let mut length = 0;
         for job in &waiting.jobs {
             bytes += job.entry.json.len();
             length += 1;
+            // Only a call's last job has `done`, so a group never splits a call's records.
             if bytes >= GROUP_BYTES && job.done.is_some() {
                 break;
             }
         }
+
         let group = waiting.jobs.drain(..length).collect();
         waiting.bytes -= bytes;
         waiting.is_released = !waiting.jobs.is_empty();

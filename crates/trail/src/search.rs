@@ -62,6 +62,7 @@ impl Store {
         let Some(ms) = ms_of(id) else {
             return Ok(Vec::new());
         };
+
         let near = Query {
             from_ms: query.from_ms.max(ms.saturating_sub(ID_BEFORE_MS)),
             to_ms: query.to_ms.min(ms.saturating_add(ID_AFTER_MS)),
@@ -73,6 +74,7 @@ impl Store {
         if !found.is_empty() {
             return Ok(found);
         }
+
         // The record may have been written much later, for example after a restart.
         self.search_between(query, &query.terms)
     }
@@ -92,11 +94,13 @@ impl Store {
             found_bytes: 0,
             read: None,
         };
+
         let (active, lines) = {
             let active = self.active();
             (active.without_terms(), candidates(&active))
         };
         search.check_lines(&active, &lines)?;
+
         let closed: Vec<_> = self.closed().values().rev().cloned().collect();
         for segment in closed {
             if query.is_filled(search.found.len(), search.found_bytes) {
@@ -114,6 +118,7 @@ impl Store {
                 }
             }
         }
+
         Ok(search.found)
     }
 }
@@ -144,6 +149,7 @@ impl Search<'_> {
             if query.is_filled(self.found.len(), self.found_bytes) {
                 break;
             }
+
             let block = index.block_of(*line).unwrap_or(0);
             let times = index.blocks.get(block);
             let is_within = times
@@ -151,6 +157,7 @@ impl Search<'_> {
             if index.first + u64::from(*line) >= query.before || !is_within {
                 continue;
             }
+
             let Some((link, text)) = self.read(index, block, *line)? else {
                 continue;
             };
@@ -179,6 +186,7 @@ impl Search<'_> {
         let Some((.., lines)) = &self.read else {
             return Ok(None);
         };
+
         let start = index.starts.get(line as usize).copied().unwrap_or(index.bytes);
         let within = |at: u32| at.saturating_sub(lines.start) as usize;
         let text = lines.bytes.get(within(start)..within(index.end_of_line(line)));

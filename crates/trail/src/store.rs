@@ -201,6 +201,7 @@ impl Store {
         let Some(block) = index.block_of(line) else {
             return Ok(None);
         };
+
         let end = index.blocks.len().min(block + BLOCKS_READ_MAX);
         let mut lines = self.read_block_or_empty(index, block)?;
         for later in block + 1..end {
@@ -208,9 +209,11 @@ impl Store {
                 .bytes
                 .append(&mut self.read_block_or_empty(index, later)?.bytes);
         }
+
         let start = index.starts.get(line as usize).copied().unwrap_or(index.bytes);
         let before = start.saturating_sub(lines.start) as usize;
         lines.bytes.drain(..before.min(lines.bytes.len()));
+
         let next = index
             .blocks
             .get(end)
@@ -259,6 +262,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_compressed: bool) -> io::
     if let Some(index) = kept.filter(|index| index.is_of(first, is_compressed)) {
         return Ok(index);
     }
+
     if !is_compressed {
         return Ok(scan(first, &fs::read(raw_path(folder, first))?).index);
     }
@@ -268,6 +272,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_compressed: bool) -> io::
 /// Rebuilds the index of a compressed segment, and saves it unless a frame is damaged.
 fn rebuild_compressed_index(folder: &Path, first: u64) -> io::Result<Index> {
     let packed = fs::read(compressed_path(folder, first))?;
+
     let mut lines = Vec::new();
     let mut frames = Vec::new();
     let mut rest = packed.as_slice();
@@ -285,6 +290,7 @@ fn rebuild_compressed_index(folder: &Path, first: u64) -> io::Result<Index> {
             lines.truncate(start as usize);
         }
     }
+
     let mut index = scan(first, &lines).index;
     index.follow_frames(&frames, length(&packed));
     if is_whole {
@@ -336,12 +342,14 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
     };
     let mut intents = BTreeMap::new();
     let mut unread: Vec<&[u8]> = Vec::new();
+
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         let text = line.strip_suffix(b"\n");
         let Some((text, link)) = text.and_then(|text| Some((text, link_of(text)?))) else {
             unread.push(line);
             continue;
         };
+
         // Damaged lines keep their numbers, so that later lines can still be located.
         for damaged in unread.drain(..) {
             scanned.damaged += 1;
@@ -349,6 +357,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
                 .index
                 .add(length(damaged), link.ms, digest_of(damaged), &[]);
         }
+
         let event: Event<'_> = serde_json::from_slice(text).unwrap_or_default();
         let terms = event.term_hashes();
         let digest = digest_of(text);
@@ -356,6 +365,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
         if event.event_type != NOTE || event.is_automatic() || event.copy_of.is_some() {
             scanned.head = Some((link.sequence, digest));
         }
+
         match &*event.event_type {
             INTENT => drop(intents.insert(event.event_id.into_owned(), link.sequence)),
             NOTE => scanned.open.extend(open_intents(&event)),
@@ -368,6 +378,7 @@ pub(crate) fn scan(first: u64, bytes: &[u8]) -> Scanned {
             }
         }
     }
+
     scanned.open.extend(intents.into_values());
     scanned
 }

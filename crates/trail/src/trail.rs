@@ -225,10 +225,12 @@ impl Trail {
         if keeps_changes && options.folder.join(changes::FOLDER).is_dir() {
             shared.open_changes(&options)?;
         }
+
         let (closed, to_keep) = channel();
         let keeper = SegmentMaintenance::new(Arc::clone(&shared), options.clone());
         let region = options.region.clone();
         let writer = Writer::new(Arc::clone(&shared), options, tail, closed);
+
         let start = |name: &str, run: Box<dyn FnOnce() + Send>| {
             let thread = std::thread::Builder::new().name(name.to_owned());
             thread
@@ -239,6 +241,7 @@ impl Trail {
             start("kms-trail", Box::new(move || writer.run()))?,
             start("kms-trail-keep", Box::new(move || keeper.run(&to_keep)))?,
         ];
+
         Ok(Self {
             shared,
             region,
@@ -335,10 +338,12 @@ impl Trail {
             status.removed_early += changes.removed_early;
             status.files_damaged += changes.files_damaged;
         }
+
         let active = self.shared.store.active();
         let closed = self.shared.store.closed();
         let first = active.blocks.first().map(|block| block.earliest_ms);
         status.oldest_ms = closed.values().next().map(|oldest| oldest.earliest_ms).or(first);
+
         let oldest = closed.keys().next().copied().unwrap_or(active.first);
         status.archive = self.archive_progress().map(|progress| {
             let archive = *progress.status();

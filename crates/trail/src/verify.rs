@@ -188,6 +188,7 @@ impl TrailProgress {
         let head = &checkpoint.head;
         let key = Digest(checkpoint.key.0).to_string();
         let is_read = self.digest(head.sequence).is_some();
+
         if !is_trusted(&key) {
             self.signed_by_another.get_or_insert(at);
         } else if is_read {
@@ -197,6 +198,7 @@ impl TrailProgress {
             self.unsigned.drain(..covered);
             self.was_overdue &= covered == 0;
         }
+
         self.report.keys.insert(key);
         if is_read {
             self.signed.insert(head.sequence, head.digest);

@@ -157,6 +157,7 @@ impl Writer {
         let folder = &self.options.folder;
         let first = store.active().first;
         let path = raw_path(folder, first);
+
         let (Ok(mut expected), Ok(found)) = (FileId::of(file), FileId::at(&path)) else {
             return;
         };
@@ -167,12 +168,14 @@ impl Writer {
         let Some(damage) = expected.damage(found) else {
             return;
         };
+
         let from = match damage {
             Damage::Truncated => read_index(folder, first, false).map_or(first, |left| left.next()),
             Damage::Deleted | Damage::Replaced => first,
         };
         let note = damage.report(&self.shared, &path, from..self.next);
         self.first.push(Entry::note(&note, &self.options.region));
+
         if let Err(error) = self.options.disk.sync(file) {
             tracing::warn!(%error, "cannot sync the remains of a damaged audit trail file");
         }
@@ -200,6 +203,7 @@ impl Writer {
         let Some(file) = &self.file else {
             return Err(io::ErrorKind::NotFound.into());
         };
+
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
         let ms = (self.options.clock)();
@@ -221,6 +225,7 @@ impl Writer {
                 bytes,
             });
         }
+
         let frame = Frame {
             segment: self.shared.store.active().first,
             offset: self.written,
@@ -236,12 +241,14 @@ impl Writer {
             }
             return Err(error);
         }
+
         if self.written == 0 || ms < self.earliest_ms {
             self.earliest_ms = ms;
         }
         self.written += buffer.len() as u64;
         self.next = lines.next.sequence;
         self.last = lines.next.previous;
+
         let head = self.index_lines(jobs, &placed, ms);
         self.first.clear();
         self.buffer = buffer;
@@ -311,6 +318,7 @@ impl Writer {
 
     fn begin_segment(&mut self) -> io::Result<()> {
         self.flush()?;
+
         create_folder(&self.options.folder)?;
         let path = raw_path(&self.options.folder, self.next);
         let file = File::options()
@@ -320,16 +328,19 @@ impl Writer {
             .mode(0o600)
             .open(&path)?;
         sync_folder_of(&path)?;
+
         let begun = Note::SegmentBegun {
             open: self.open.values().copied().collect(),
         };
         self.first.insert(0, Entry::note(&begun, &self.options.region));
+
         let before = self.close_segment();
         // From now on, sign a line of the new segment, which retention deletes last.
         self.shared.status().head = None;
         self.file = Some(file);
         self.written = 0;
         self.earliest_ms = 0;
+
         let has_lines = before.next() > before.first;
         if has_lines {
             let sent = self.closed.send(before);

@@ -25,6 +25,7 @@ impl Restore {
         if event.event_type != NOTE {
             return None;
         }
+
         let details = event.service_event_details?;
         match serde_json::from_str(details.get()).ok()? {
             Note::RegionRestored {

@@ -109,12 +109,14 @@ impl Object {
     /// Checks the bytes that are stored at `path`. An error describes how they were altered.
     pub(crate) fn decode(path: &str, stored: &[u8]) -> Result<Self, String> {
         let altered = |how: &str| format!("the object was altered: {how}");
+
         let mut text = Vec::new();
         // Like `zcat`, this reads gzip members that were appended.
         let mut decoder = MultiGzDecoder::new(stored).take(OBJECT_BYTES_MAX);
         decoder
             .read_to_end(&mut text)
             .map_err(|_| altered("it cannot be decompressed"))?;
+
         let length = text.iter().position(|byte| *byte == b'\n');
         let first_line: Vec<u8> = text.drain(..length.map_or(0, |length| length + 1)).collect();
         // Comparing the encodings rejects added members, which the signature would not cover.
@@ -126,6 +128,7 @@ impl Object {
         let manifest = parsed
             .ok_or_else(|| altered("it has no valid manifest"))?
             .archive_manifest;
+
         let key = RegionVerifyingKey::from_bytes(manifest.key.0);
         let signature = Signature(manifest.signature.0);
         if key.verify(&manifest.signed_fields(), &signature).is_err() {
@@ -140,6 +143,7 @@ impl Object {
                 manifest.path
             ));
         }
+
         Ok(Self { manifest, text })
     }
 

@@ -35,6 +35,7 @@ pub async fn search<S: Source>(
     let hours = catalog.hours.values().flatten();
     let hours: BTreeSet<&String> = hours.filter(|hour| wanted.contains(*hour)).collect();
     let terms = [query.terms.as_slice(), &[Term::Outcomes]].concat();
+
     let mut remaining = query.limit;
     let mut problems = Vec::new();
     // Every node records an automatic event, under the same id.
@@ -53,6 +54,7 @@ pub async fn search<S: Source>(
                 }
                 Err(problem) => problems.push(format!("{}: {problem}", stream.path(&name))),
             }
+
             let unread_ms = reader.peek().map(|name| name.until_ms);
             let mut found = Vec::new();
             while found.len() < remaining && waiting.last().is_some_and(|last| Some(last.ms) > unread_ms) {
@@ -65,6 +67,7 @@ pub async fn search<S: Source>(
             }
         }
     }
+
     Ok(problems)
 }
 
@@ -102,12 +105,14 @@ fn matching(
     if !terms.iter().all(|term| event.has(*term)) {
         return None;
     }
+
     if event.is_automatic() {
         let is_new = automatic.insert(event.event_id.to_string());
         if !is_new {
             return None;
         }
     }
+
     Some(Found {
         ms: link.ms,
         node: link.node,

@@ -82,6 +82,7 @@ impl Uploader {
                 cursor
             }
         };
+
         let is_repeated = self.unconfirmed.is_some();
         let packed = match self.unconfirmed.take() {
             Some(packed) => packed,
@@ -91,6 +92,7 @@ impl Uploader {
                     .await?
             }
         };
+
         let path = packed.path.clone();
         let bytes = packed.bytes.clone();
         let end = packed.end;
@@ -103,6 +105,7 @@ impl Uploader {
             }
             return Err(error.into());
         }
+
         self.unconfirmed = None;
         self.advance(end).await?;
         Ok(if is_repeated { Step::Behind } else { step })
@@ -132,6 +135,7 @@ impl Uploader {
     async fn find_end(&self, signer: &Signer, now_ms: u64) -> Result<Cursor, UploadError> {
         let stream = &signer.stream;
         let key = Digest(*signer.key.verifying_key().as_bytes()).to_string();
+
         let mut hours = self.archive.folders(&stream.to_string()).await?;
         let mut names = Vec::new();
         let mut highest = 0;
@@ -143,6 +147,7 @@ impl Uploader {
             if hour > present && !hours.is_empty() {
                 continue;
             }
+
             names.sort_unstable();
             while let Some(name) = names.pop() {
                 let path = stream.path(&name);
@@ -152,6 +157,7 @@ impl Uploader {
                     tracing::error!(%path, "an object of the audit archive was altered or forged");
                     continue;
                 };
+
                 highest = name.number.max(highest);
                 let cursor = Cursor {
                     number: highest,
@@ -167,6 +173,7 @@ impl Uploader {
                 }
             }
         }
+
         Ok(Cursor {
             number: highest,
             ..Cursor::default()
@@ -194,6 +201,7 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
     };
     let mut text = Vec::new();
     let mut last_start = None;
+
     let mut from = name.first;
     let last = trail.last();
     let mut step = Step::CaughtUp;
@@ -213,6 +221,7 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
                 step = Step::Behind;
                 break 'reading;
             }
+
             last_start = Some(text.len());
             text.extend_from_slice(line);
             text.push(b'\n');
@@ -223,9 +232,11 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
         }
         from = from.max(next);
     }
+
     if step == Step::CaughtUp && now_ms / HOUR_MS == name.until_ms / HOUR_MS {
         name.until_ms = name.until_ms.max(now_ms);
     }
+
     let last_line = last_start.and_then(|start| text.get(start..text.len() - 1));
     let end = Cursor {
         number: name.number,

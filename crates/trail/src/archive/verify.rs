@@ -260,6 +260,7 @@ impl Order {
         let number = name.number;
         let damaged = std::mem::take(&mut self.damaged);
         let are_reported = |from: u64| (from..number).all(|number| damaged.binary_search(&number).is_ok());
+
         let Some((previous, text)) = &self.previous else {
             if object.manifest.after_ms >= since_ms && !are_reported(1) {
                 report.findings.push(format!(
@@ -270,6 +271,7 @@ impl Order {
             }
             return false;
         };
+
         let following = previous.number.saturating_add(1);
         if number == previous.number {
             // The upload of a node that was killed can arrive after the restarted node has repeated it.
@@ -302,6 +304,7 @@ impl Order {
                 name.first - 1
             ));
         }
+
         name.first == previous.next()
     }
 }
