@@ -305,6 +305,7 @@ impl Evaluation<'_> {
         if key.is_some_and(|key| self.needs_unknown_last_use(key)) {
             return Err(Reason::Policies(kms_policy::Reason::NotAllowed(Layer::Resource)));
         }
+
         let role = identity.user.filter(|row| row.kind() == IamKind::Role);
         let role_arn = role.map(IamResource::arn).unwrap_or_default();
         let (kind, grantee) = match &request.context.caller {
@@ -325,6 +326,7 @@ impl Evaluation<'_> {
             _ => (CallerKind::User { id }, Grantee::User),
         };
         let grant = key.and_then(|key| self.find_grant(key, id, grantee));
+
         // A partner decides on a protected key as its owner would.
         let region = key.and_then(|key| key.owner()).unwrap_or(&request.context.region);
         let services = ServicePrincipals::of(state, request.context, region);
@@ -338,6 +340,7 @@ impl Evaluation<'_> {
             service_names: &services.own,
             cache: FactCache::default(),
         };
+
         let caller = kms_policy::Caller {
             account: account.as_str(),
             arn: principal.arn(),
@@ -354,12 +357,14 @@ impl Evaluation<'_> {
             owner: owner.as_str(),
             facts: &facts,
         };
+
         let needs_resource_policy = owner != account && grant.is_none() && self.key_policy.is_none();
         if needs_resource_policy
             && !document.is_some_and(|document| resource_policy_allows(document, &policy_request))
         {
             return Err(Reason::OtherAccount);
         }
+
         let policies = Policies {
             identity: &identity.documents,
             boundary: identity.boundary,

@@ -163,6 +163,7 @@ impl<'a> RequestFacts<'a> {
         if let Some(tag) = name.strip_prefix("resourcetag/") {
             return self.cache.resource_tags.get(pairs_of(self.resource_tags()), tag);
         }
+
         let session = match &context.caller {
             Caller::Session(session) => Some(session),
             _ => None,
@@ -180,6 +181,7 @@ impl<'a> RequestFacts<'a> {
         if let Some(tag) = name.strip_prefix("requesttag/") {
             return self.cache.request_tags.get(pairs_of(self.request.tags), tag);
         }
+
         let (arn, id) = self.caller;
         if let Caller::WebIdentity(identity) = &context.caller {
             // A web identity is not a principal of the account, so the principal keys are absent.
@@ -191,6 +193,7 @@ impl<'a> RequestFacts<'a> {
                 _ => {}
             }
         }
+
         match name {
             "principalarn" => match (session, self.identity.user) {
                 // Use the current ARN: the user's name or path may have changed since the session started.
@@ -314,6 +317,7 @@ impl<'a> RequestFacts<'a> {
         if name != "permissionsboundary" {
             return Fact::Absent;
         }
+
         match row.boundary {
             Some(id) if reads_boundary(self.request.action.name()) => BuiltInPolicy::of(&id)
                 .map(BuiltInPolicy::arn)
@@ -378,6 +382,7 @@ fn iso_8601(time: Timestamp) -> String {
     let seconds = time.0 / 1_000;
     let days = seconds / 86_400;
     let second = seconds % 86_400;
+
     // Count days from 1 March of year 0, in eras of 400 years (Howard Hinnant, "chrono-Compatible Low-Level
     // Date Algorithms").
     let shifted = days + 719_468;
@@ -385,6 +390,7 @@ fn iso_8601(time: Timestamp) -> String {
     let day_of_era = shifted % 146_097;
     let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+
     let month_from_march = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
     let month = if month_from_march < 10 {
@@ -393,6 +399,7 @@ fn iso_8601(time: Timestamp) -> String {
         month_from_march - 9
     };
     let year = era * 400 + year_of_era + u64::from(month <= 2);
+
     let hour = second / 3_600;
     let minute = second / 60 % 60;
     format!(

@@ -25,6 +25,7 @@ pub(crate) fn find_grantee<'a>(
 ) -> Option<&'a str> {
     let operation = request.action.grant_operation()?;
     let mut known = grantees.iter().copied().filter(|grantee| !grantee.is_empty());
+
     if operation == GrantOperation::RetireGrant {
         let grant = request.grant?;
         let own = grant.operations.contains(&operation).then_some(&grant.grantee);
@@ -37,6 +38,7 @@ pub(crate) fn find_grantee<'a>(
     if operation == GrantOperation::CreateGrant && request.grant.is_none() {
         return None;
     }
+
     let sought = || match (operation, request.grant, request.encryption_context) {
         (GrantOperation::CreateGrant, Some(new), _) => {
             let is_exact = new

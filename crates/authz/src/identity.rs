@@ -208,6 +208,7 @@ impl Decision {
         if !is_as_read {
             return None;
         }
+
         let row = state.iam_resource(&principal_id(state, caller)?)?;
         policy_name(state, row, index)
     }

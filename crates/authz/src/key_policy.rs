@@ -133,6 +133,7 @@ pub fn stored_policy(
             summary.to_owned() + &detail.unwrap_or_default(),
         ));
     }
+
     let stored = with_principals(text, |name| {
         if sessions_by_id && let Some(session) = stored_session_arn(state, name) {
             return Some(session);
