@@ -109,6 +109,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         (Ok(document), Ok(json)) => (document, json),
         (Err(malformed), _) | (_, Err(malformed)) => return vec![rejected(malformed.to_string())],
     };
+
     let open_provider = if kind == Kind::Trust {
         document.unrestricted_provider()
     } else {
@@ -120,6 +121,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
             "the policy admits every token of {provider}: restrict a claim such as sub"
         ))
     });
+
     let statements = document.all_statements().iter().zip(json.member("Statement"));
     let findings = statements.enumerate().flat_map(|(index, (compiled, json))| {
         let mut checker = Checker {
@@ -145,6 +147,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
                 message,
             })
     });
+
     open_provider
         .into_iter()
         .chain(findings)
@@ -213,6 +216,7 @@ impl<'a> Checker<'a> {
                 unknown.push(written);
             }
         }
+
         let is_negated = self.json.member("Action").is_empty();
         let covered = all
             .iter()
@@ -235,6 +239,7 @@ impl<'a> Checker<'a> {
             }
             [first, more @ ..] => format!("{} and {} more", quoted(first), more.len()),
         };
+
         if covered.is_empty() {
             let message = format!("{listed}: no such action applies here, so the statement never matches");
             self.report(Problem::Action, message);
@@ -282,11 +287,13 @@ impl<'a> Checker<'a> {
                 self.environment.key_values(key, actions, self.kind)
             }
         };
+
         let conditions = &self.compiled.conditions;
         let constant = conditions
             .iter()
             .filter_map(|condition| self.constant_condition(condition, values_of(condition.key())));
         let mut messages: Vec<(String, bool)> = constant.collect();
+
         let is_variable = |key: &&str| conditions.iter().all(|condition| condition.key() != *key);
         for key in self.compiled.keys().filter(is_variable) {
             if let KeyValues::Absent(why) = values_of(key) {
@@ -294,11 +301,13 @@ impl<'a> Checker<'a> {
             }
         }
         messages.dedup();
+
         for arn in self.condition_arns() {
             if let Some(defect) = ArnPattern::of(arn).and_then(|arn| arn.defect()) {
                 messages.push((format!("{} {defect}", quoted(arn)), false));
             }
         }
+
         for (message, widens_access) in messages {
             self.found.push((Problem::Condition, message, widens_access));
         }

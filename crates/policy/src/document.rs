@@ -50,6 +50,7 @@ impl Document {
                 document.type_name()
             )));
         };
+
         let mut elements = Elements::of(members);
         let variables = elements.read("Version", version)?.unwrap_or(Variables::Literal);
         elements.read("Id", |id| id.text().map(drop))?;
@@ -57,10 +58,12 @@ impl Document {
             statements.each(|statement| Statement::parse(statement, kind, variables))
         })?;
         elements.reject_unknown("a policy")?;
+
         let statements = statements.ok_or_else(|| Malformed::new("Statement is missing"))?;
         if kind == Kind::Identity {
             check_sids(&statements)?;
         }
+
         Ok(Self {
             variables,
             principals: principals(&statements),

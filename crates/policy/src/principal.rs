@@ -35,6 +35,7 @@ impl PrincipalName {
                 ));
             }
         };
+
         let mut names = Vec::new();
         // Terraform modules write an empty list for each kind that they do not use.
         let used = kinds
@@ -52,6 +53,7 @@ impl PrincipalName {
                     )));
                 }
             };
+
             let of_kind = values.each(|value| {
                 let name = value.text()?;
                 read(name).ok_or_else(|| {
@@ -61,6 +63,7 @@ impl PrincipalName {
             });
             names.extend(of_kind.map_err(|malformed| malformed.within(kind))?);
         }
+
         if names.is_empty() {
             return Err(Malformed::new("every list of principals is empty"));
         }

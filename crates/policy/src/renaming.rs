@@ -17,6 +17,7 @@ pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String
         renamed.push_str(before);
         let (token, after) = from.split_at(token_bytes(from));
         rest = after;
+
         let mut new = None;
         if token.len() == 1 {
             cursor.advance(token);
@@ -26,11 +27,13 @@ pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String
                 new = rename(&string);
             }
         }
+
         match new.and_then(|name| serde_json::to_string(&name).ok()) {
             Some(name) => renamed.push_str(&name),
             None => renamed.push_str(token),
         }
     }
+
     renamed.push_str(rest);
     renamed
 }

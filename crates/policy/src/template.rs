@@ -64,6 +64,7 @@ impl Template {
         let mut pieces = Vec::new();
         let mut fixed = Vec::new();
         let mut rest = text;
+
         while variables == Variables::Replaced
             && let Some((before, remainder)) = rest.split_once("${")
         {
@@ -79,6 +80,7 @@ impl Template {
             }
         }
         fixed.extend(comparison.pattern(rest));
+
         let text = if pieces.is_empty() {
             Text::Fixed(Pattern::new(fixed))
         } else {
@@ -222,6 +224,7 @@ impl Variable {
                 return Ok((Self::Character(character.as_bytes()[0]), remainder));
             }
         }
+
         let unreadable = || {
             let why = "is not a valid variable: use ${key}, ${key, 'default'}, ${*}, ${?} or ${$}";
             Malformed::new(format!("{} {why}", quoted(&format!("${{{text}"))))
@@ -232,6 +235,7 @@ impl Variable {
         if let Some(remainder) = remainder.strip_prefix('}') {
             return Ok((Self::Key { key, default: None }, remainder));
         }
+
         let default = remainder.trim_start_matches([',', ' ']).strip_prefix('\'');
         let (default, remainder) = default
             .and_then(|rest| rest.split_once('\''))

@@ -60,6 +60,7 @@ impl Pattern {
             context.charge_bytes(text.len().min(self.head))?;
             return Ok(text == self.bytes);
         }
+
         let literal = self.head + self.tail;
         if text.len() < literal {
             return Ok(false);
@@ -70,6 +71,7 @@ impl Pattern {
         if text[..self.head] != self.bytes[..self.head] || text[before..] != self.bytes[after..] {
             return Ok(false);
         }
+
         let middle = Middle {
             pattern: &self.bytes[self.head..after],
             text: &text[self.head..before],
@@ -102,6 +104,7 @@ impl Middle<'_> {
         // The backtracking point: the pattern offset after the last `*`, and the text offset after what that
         // `*` has consumed.
         let mut last: Option<(usize, usize)> = None;
+
         while t < self.text.len() {
             context.charge(1)?;
             match self.pattern.get(p) {
@@ -129,6 +132,7 @@ impl Middle<'_> {
                 },
             }
         }
+
         context.charge_bytes(self.pattern.len() - p)?;
         Ok(self.pattern[p..].iter().all(|byte| *byte == ANY))
     }

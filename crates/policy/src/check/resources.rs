@@ -22,12 +22,14 @@ impl Checker<'_> {
             let message = "the statement covers no resource, so it never matches: add \"Resource\": \"*\"";
             return self.report(Problem::Resource, message.to_owned());
         }
+
         let is_relevant = |text: &str| {
             ArnPattern::of(text).is_none_or(|arn| actions.iter().any(|action| applies_to(action, &arn)))
         };
         // A statement that also covers other AWS services may list their resources next to ours.
         let is_shared = json.texts("Action").any(|action| !self.is_of_own_service(action))
             && resources.iter().any(|text| is_relevant(text));
+
         for text in resources {
             // Malformed ARNs have been reported already.
             let Some(arn) = ArnPattern::of(text).filter(|arn| arn.defect().is_none()) else {
@@ -59,6 +61,7 @@ impl Checker<'_> {
         if !may_be_account(arn.account) {
             return Some("an account id has 12 digits");
         }
+
         if arn.service != "kms" {
             return None;
         }
@@ -66,12 +69,14 @@ impl Checker<'_> {
         if !regions.any(|region| may_equal(arn.region, region)) {
             return Some("neither this region nor a paired one has that name");
         }
+
         let covers_kmip_objects = self.kind != Kind::Key
             && may_start_with(arn.resource, "kmip/")
             && actions.iter().any(|action| action.starts_with("kms:kmip"));
         if covers_kmip_objects {
             return None;
         }
+
         if !may_start_with(arn.resource, "key/") {
             if !may_start_with(arn.resource, "alias/") {
                 return Some("the resource part of a KMS ARN begins with key/ or alias/");
@@ -83,6 +88,7 @@ impl Checker<'_> {
             }
             return Some("these actions are authorized on the key, not on its alias; use kms:RequestAlias");
         }
+
         let key_id = arn.resource.strip_prefix("key/");
         if key_id.is_some_and(|id| literal_start(id) == id && id.len() != KEY_ID_CHARS) {
             return Some("key/ must be followed by a key id");

@@ -23,6 +23,7 @@ impl Date {
         if is_epoch {
             return text.parse::<i64>().ok().map(|seconds| Self::at(seconds, 0));
         }
+
         let (date, time) = match text.split_once('T') {
             Some((date, time)) => (date, Some(time)),
             None => (text, None),
@@ -34,6 +35,7 @@ impl Date {
         if parts.next().is_some() || !(1..=days_of_month(year, month)?).contains(&day) {
             return None;
         }
+
         let midnight = days_since_1970(year, month, day) * DAY_SECONDS;
         match time {
             None => Some(Self::at(midnight, 0)),
