@@ -138,10 +138,12 @@ mod tests {
         let paris: RegionName = "eu-west-3".parse().unwrap();
         let key = WrappingKey::generate(1, rng);
         let secret = generate_access_key_secret(rng).unwrap();
+
         let own = context("c", &dublin, "111122223333", [1; 10]);
         let wrapped = key.wrap_access_key_secret(&own, &secret, rng).unwrap();
         let decrypted = key.unwrap_access_key_secret(&own, &wrapped).unwrap();
         assert!(decrypted.ct_eq(&secret));
+
         let other_format = AccessKeyContext { row_format: 2, ..own };
         let others = [
             context("d", &dublin, "111122223333", [1; 10]),
@@ -154,6 +156,7 @@ mod tests {
             let refused = key.unwrap_access_key_secret(&other, &wrapped).err();
             assert_eq!(refused, Some(CryptoError::Unwrap));
         }
+
         let other_purpose = key.unwrap("import-wrapping-private", own.fields().as_bytes(), &wrapped);
         assert_eq!(other_purpose.err(), Some(CryptoError::Unwrap));
     }

@@ -25,6 +25,7 @@ pub(crate) fn private_key_to_der(ber: &[u8]) -> Option<SecretBytes> {
     if !rest.is_empty() {
         return None;
     }
+
     let mut der = Zeroizing::new(Vec::with_capacity(ber.len()));
     element.write_to(&mut der);
     Some(SecretBytes::copy_of(&der))
@@ -36,6 +37,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
     if tag & 0x1f == 0x1f || depth > DEPTH_MAX {
         return None;
     }
+
     let (length, after_length) = read_length(after_tag)?;
     let (mut body, is_indefinite) = match length {
         Some(length) => {
@@ -45,6 +47,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
         }
         None => (after_length, true),
     };
+
     // Allocate the maximum size up front, so that reallocation leaves no copies of the key in memory.
     let mut contents = Zeroizing::new(Vec::with_capacity(body.len()));
     if tag & CONSTRUCTED == 0 {
@@ -54,6 +57,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
         contents.extend_from_slice(body);
         return Some(convert_inner_key(Element { tag, contents }, depth));
     }
+
     let is_constructed_string = tag == OCTET_STRING | CONSTRUCTED;
     loop {
         match body.strip_prefix(&END_OF_CONTENTS) {
@@ -64,6 +68,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
             _ if !is_indefinite && body.is_empty() => break,
             _ => {}
         }
+
         let part = read(&mut body, depth + 1)?;
         if is_constructed_string {
             if part.tag != OCTET_STRING {
@@ -74,6 +79,7 @@ fn read(input: &mut &[u8], depth: usize) -> Option<Element> {
             part.write_to(&mut contents);
         }
     }
+
     let tag = if is_constructed_string { OCTET_STRING } else { tag };
     Some(convert_inner_key(Element { tag, contents }, depth))
 }

@@ -97,6 +97,7 @@ impl MlKemMaterial {
             .encapsulation_key()
             .and_then(|key| key.key_bytes())
             .map_err(failed)?;
+
         let decapsulation = decapsulation.as_ref();
         let encapsulation = encapsulation.as_ref();
         let length = decapsulation.len() + encapsulation.len();
@@ -104,6 +105,7 @@ impl MlKemMaterial {
         let (dk, ek) = bytes.expose_mut().split_at_mut(decapsulation.len());
         dk.copy_from_slice(decapsulation);
         ek.copy_from_slice(encapsulation);
+
         Self::from_checked(spec, bytes)
     }
 

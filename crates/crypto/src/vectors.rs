@@ -403,12 +403,14 @@ fn published_hpke_keys_of_version_1_stay_readable() {
             issuer_spki: vector.bytes("issuer_spki"),
             signing_key: signer.verifying_key(),
         };
+
         let not_before = Timestamp(vector.number("not_before"));
         let not_after = Timestamp(vector.number("not_after"));
         let cluster = vector.text("cluster");
         let validity = (not_before, not_after);
         let signed = SignedHpkeKey::sign(cluster, &owner.incarnation, pair.public(), validity, &signer);
         vector.expect("encoded", &signed.expect("signs").to_bytes());
+
         let read = SignedHpkeKey::from_bytes(&vector.bytes("encoded")).expect("reads");
         assert_eq!(
             read.verify(cluster, &owner, not_after, 0).as_ref(),

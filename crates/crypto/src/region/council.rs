@@ -25,6 +25,7 @@ pub fn motion_digest(cluster: &str, number: u64, motion: &Motion) -> [u8; 32] {
             .incarnation(&member.incarnation)
             .bytes(&member.signing_public)
     });
+
     // Empty lists add no bytes, so resolutions without losses keep the digest that older releases computed.
     let losses = motion.lost.iter().map(|region| ("lost", region));
     let losses = losses.chain(motion.order.iter().map(|region| ("order", region)));
@@ -38,6 +39,7 @@ pub fn motion_digest(cluster: &str, number: u64, motion: &Motion) -> [u8; 32] {
         .founders
         .iter()
         .fold(fields, |fields, region| fields.text("founder").region(region));
+
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest(&SHA256, fields.as_bytes()).as_ref());
     bytes

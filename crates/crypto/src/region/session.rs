@@ -150,17 +150,20 @@ mod tests {
             destination: &destination,
             id,
         };
+
         let key = SessionKey::generate(rng);
         let encrypted = key.encrypt(id, b"who", rng).unwrap();
         let frame = key
             .encrypt_to(&own, recipient.public(), &signing_key, rng)
             .unwrap();
+
         let open = |context: &SessionKeyContext<'_>, frame: &[u8]| {
             SessionKey::decrypt_from(frame, context, &recipient, &signing_key.verifying_key())
         };
         let decrypted = open(&own, &frame).ok().unwrap();
         assert_eq!(decrypted.decrypt(id, &encrypted).ok().unwrap().expose(), b"who");
         assert!(decrypted.decrypt(other, &encrypted).is_err());
+
         let others = [
             SessionKeyContext { id: other, ..own },
             SessionKeyContext {
@@ -175,6 +178,7 @@ mod tests {
         for context in others {
             assert_eq!(open(&context, &frame).err(), Some(CryptoError::PeerSignature));
         }
+
         let mut altered = frame;
         altered[1_200] ^= 1;
         assert!(open(&own, &altered).is_err());

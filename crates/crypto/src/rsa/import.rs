@@ -86,6 +86,7 @@ fn key_pair_of_factors(factor_bits: usize, numbers: &RsaPrivateKeyRef<'_>) -> Re
     let (Some(p), Some(q)) = factors else {
         return Err(refused("its primes are not half as long as its modulus"));
     };
+
     let (p, q) = if p > q { (p, q) } else { (q, p) };
     if (&p - &q).bit_width() as usize <= factor_bits - FACTORS_APART_BITS {
         return Err(refused("its primes are too close together"));
@@ -93,6 +94,7 @@ fn key_pair_of_factors(factor_bits: usize, numbers: &RsaPrivateKeyRef<'_>) -> Re
     if !is_prime(Flavor::Any, &p) || !is_prime(Flavor::Any, &q) {
         return Err(refused("one of its factors is not prime"));
     }
+
     let not_rebuilt = CryptoError::Library("cannot rebuild an RSA key from its factors");
     let key = PrivateKey::from_p_q(p, q, BoxedUint::from(65_537_u64)).map_err(|_| not_rebuilt.clone())?;
     let der = key.to_pkcs8_der().map_err(|_| not_rebuilt.clone())?;

@@ -63,6 +63,7 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
         let signer = signer.expect("a signing key");
         let pair = vector.secret("hpke_private_key");
         let pair = HpkeKeyPair::from_private_bytes(vector.number("hpke_key_id"), &pair).expect("a pair");
+
         let source = vector.region_incarnation("source_region", "source_incarnation");
         let destination = vector.region_incarnation("destination_region", "destination_incarnation");
         let context = AccessKeyShipmentContext {
@@ -73,10 +74,12 @@ fn shipments_of_secrets_of_access_keys_stay_readable() {
             id: vector.parsed("access_key_id"),
             revision: vector.number("revision"),
         };
+
         let frame = vector.with_randomness(|rng| {
             encrypt_access_key_secret(&secret(&vector), &context, pair.public(), &signer, rng)
         });
         vector.expect("frame", &frame.expect("encrypts"));
+
         let decrypted =
             decrypt_access_key_secret(&vector.bytes("frame"), &context, &pair, &signer.verifying_key());
         assert!(decrypted.expect("decrypts").ct_eq(&secret(&vector)));

@@ -24,14 +24,17 @@ fn material(vector: &Vector) -> KeyMaterial {
 fn stored_signing_keys_stay_readable() {
     let vectors = Vector::all(include_str!("../../tests/vectors/stored_signing_key.json"));
     assert_eq!(vectors.len(), 8);
+
     for vector in vectors {
         let material = material(&vector);
         vector.expect("public_key", material.public_key_der().expect("a public key"));
+
         let algorithm: SigningAlgorithm = vector.parsed("algorithm");
         let message = vector.bytes("message");
         let raw = MessageType::Raw;
         let verified = signing::verify(&material, algorithm, raw, &message, &vector.bytes("signature"));
         assert_eq!(verified, Ok(()), "{}", vector.text("name"));
+
         if algorithm == SigningAlgorithm::Ed25519Sha512 {
             let signed = signing::sign(&material, algorithm, raw, &message, &mut test_rng());
             vector.expect("signature", &signed.expect("signs"));

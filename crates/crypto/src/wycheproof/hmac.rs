@@ -20,11 +20,13 @@ fn run(name: TestName, spec: KeySpec, algorithm: MacAlgorithm, digest_bits: usiz
                 continue;
             }
             tally.record(test.tc_id, test.result, verified);
+
             let generated = material.map(|key| key.generate_mac(algorithm, &test.msg));
             let same = generated.is_ok_and(|generated| generated == *test.tag);
             assert_eq!(same, test.result == TestResult::Valid, "{name:?} {}", test.tc_id);
         }
     }
+
     tally.finish(27, 54);
 }
 

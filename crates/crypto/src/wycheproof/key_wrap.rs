@@ -18,6 +18,7 @@ fn aes_kwp_passes_all_vectors() {
                 tally.record_unsupported(test.tc_id, unwrapped.is_some());
                 continue;
             }
+
             tally.record(test.tc_id, test.result, unwrapped.is_some());
             if test.result == TestResult::Valid {
                 let unwrapped = unwrapped.expect("accepted");
@@ -25,5 +26,6 @@ fn aes_kwp_passes_all_vectors() {
             }
         }
     }
+
     tally.finish(25, 69);
 }

@@ -62,6 +62,7 @@ fn ml_dsa_signing_from_a_seed_passes_all_vectors() {
         (sign::TestName::MlDsa65SignSeed, 98),
         (sign::TestName::MlDsa87SignSeed, 89),
     ];
+
     for (spec, (name, valid)) in SPECS.into_iter().zip(names) {
         let mut tally = Tally::new(name);
         for group in sign::TestSet::load(name).expect("a suite").test_groups {
@@ -80,6 +81,7 @@ fn ml_dsa_signing_from_a_seed_passes_all_vectors() {
                 }
             }
         }
+
         tally.finish(valid, 3);
     }
 }

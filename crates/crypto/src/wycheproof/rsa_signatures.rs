@@ -27,6 +27,7 @@ fn rsa_pkcs1_v1_5_signatures_passes_all_vectors() {
     use rsa_pkcs1_verify::{TestFlag, TestName, TestSet};
     let mut tally = Tally::new(format_args!("RSA PKCS#1 v1.5"));
     let mut of_other_digests_and_sizes = Tally::new(format_args!("RSA PKCS#1 v1.5, other digests and sizes"));
+
     for name in TestName::all() {
         for group in TestSet::load(name).expect("a suite").test_groups {
             let offered = spec_of(group.key_size).zip(algorithms(group.hash));
@@ -36,6 +37,7 @@ fn rsa_pkcs1_v1_5_signatures_passes_all_vectors() {
                     of_other_digests_and_sizes.record_unsupported(test.tc_id, false);
                     continue;
                 };
+
                 let verified = key.verify(algorithm, MessageType::Raw, &test.msg, &test.sig);
                 if test.result == TestResult::Acceptable {
                     assert_eq!(test.flags, [TestFlag::MissingNull], "{name:?} {}", test.tc_id);
@@ -46,6 +48,7 @@ fn rsa_pkcs1_v1_5_signatures_passes_all_vectors() {
             }
         }
     }
+
     tally.finish(68, 2_262);
     of_other_digests_and_sizes.finish_unsupported(3_872);
 }
@@ -68,6 +71,7 @@ fn rsa_pss_passes_all_vectors() {
     use rsa_pss_verify::{TestName, TestSet};
     let mut tally = Tally::new(format_args!("RSA-PSS"));
     let mut of_other_digests_and_sizes = Tally::new(format_args!("RSA-PSS, other digests and sizes"));
+
     for name in TestName::all() {
         for group in TestSet::load(name).expect("a suite").test_groups {
             let offered = spec_of(group.key_size).zip(algorithms(group.hash));
@@ -77,6 +81,7 @@ fn rsa_pss_passes_all_vectors() {
                     of_other_digests_and_sizes.record_unsupported(test.tc_id, false);
                     continue;
                 };
+
                 let verified = key.verify(algorithm, MessageType::Raw, &test.msg, &test.sig);
                 let our_digest = group.mgf == Mgf::Mgf1 && group.mgf_hash == Some(group.hash);
                 let digest_bytes = algorithm.digest_bytes().expect("RSA's take a digest");
@@ -90,6 +95,7 @@ fn rsa_pss_passes_all_vectors() {
             }
         }
     }
+
     tally.finish(777, 411);
     of_other_digests_and_sizes.finish_unsupported(1_291);
 }
