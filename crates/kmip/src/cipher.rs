@@ -78,6 +78,7 @@ impl Cipher<'_> {
             allowed.push(tag::AUTHENTICATED_ENCRYPTION_TAG);
         }
         payload.allow_only(&allowed)?;
+
         let given_tag = payload.optional(tag::AUTHENTICATED_ENCRYPTION_TAG, Item::bytes)?;
         self.check_gcm_lengths(given_tag)?;
         let data = payload.field(tag::DATA)?.bytes()?;
@@ -85,11 +86,13 @@ impl Cipher<'_> {
             .optional(tag::AUTHENTICATED_ENCRYPTION_ADDITIONAL_DATA, Item::bytes)?
             .unwrap_or_default();
         let (iv, generated_iv) = self.iv(rng)?;
+
         if !self.encrypts {
             let ciphertext = [data, given_tag.unwrap_or_default()].concat();
             let plaintext = self.material.decrypt_gcm(iv, aad, &ciphertext)?;
             return Ok(vec![tag::DATA.bytes(plaintext.expose())]);
         }
+
         let mut ciphertext = self.material.encrypt_gcm(iv, aad, data)?;
         let separate_tag = if self.request.version >= Version(4) {
             let tag_bytes = ciphertext.split_off(data.len());

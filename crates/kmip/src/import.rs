@@ -75,11 +75,13 @@ pub(crate) fn read(
         tag::ATTRIBUTE,
         object.tag,
     ])?;
+
     let identifier = payload.field(tag::UNIQUE_IDENTIFIER)?.text()?;
     if identifier.is_empty() || identifier.chars().any(char::is_control) {
         return Err(Reason::InvalidField
             .because("the Unique Identifier must not be empty or have control characters"));
     }
+
     let implied_type = codes::object_type(match object.tag {
         tag::SYMMETRIC_KEY => KmipObjectType::SymmetricKey,
         tag::SECRET_DATA => KmipObjectType::SecretData,
@@ -93,6 +95,7 @@ pub(crate) fn read(
         .into_iter()
         .filter(|attribute| !RECOMPUTED.contains(&attribute.name))
         .partition(|attribute| HISTORY.contains(&attribute.name));
+
     let register = tag::REQUEST_PAYLOAD.structure([
         tag::OBJECT_TYPE.enumeration(
             payload
@@ -103,6 +106,7 @@ pub(crate) fn read(
         payload.field(object.tag)?.clone(),
     ]);
     let mut new = NewObject::from_payload(KmipOperation::Register, &register, scope, now, rng)?;
+
     new.object.identifier = Some(identifier.to_owned());
     set_history(&mut new.object, &history, now)?;
     Ok(new)
@@ -120,10 +124,12 @@ fn set_history(object: &mut KmipObject, history: &[Attribute<'_>], now: Timestam
             .because("the State, the Revocation Reason and each date can have only one value"));
     }
     let [state, created, compromised, occurred, reason] = found;
+
     if let Some(date) = created {
         date.seconds()?;
         Attribute::new(INITIAL_DATE, date.value.clone()).store_in(object)?;
     }
+
     let has_lifecycle = object.content.object_type != KmipObjectType::OpaqueObject;
     object.state = match state.map(Item::enumeration).transpose()? {
         Some(5 | 6) => return Err(Reason::InvalidField.because("a destroyed object cannot be imported")),
@@ -135,6 +141,7 @@ fn set_history(object: &mut KmipObject, history: &[Attribute<'_>], now: Timestam
         _ => object.state,
     };
     object.state = object.state_at(now);
+
     if object.state == KmipState::Compromised {
         object.compromise_date = Some(compromised.map_or(Ok(now), timestamp)?);
     }

@@ -198,6 +198,7 @@ impl Batch {
             .ok_or_else(|| {
                 Reason::OperationNotSupported.because(format!("operation {code:#04x} is not supported"))
             })?;
+
         for extension in item.all(tag::MESSAGE_EXTENSION) {
             if extension.field(tag::CRITICALITY_INDICATOR)?.boolean()? {
                 return Err(
@@ -205,6 +206,7 @@ impl Batch {
                 );
             }
         }
+
         let mut fields = Vec::new();
         for field in item
             .optional(tag::REQUEST_PAYLOAD, Item::fields)?
@@ -218,6 +220,7 @@ impl Batch {
             }
         }
         let payload = tag::REQUEST_PAYLOAD.structure(fields);
+
         let id = match operation {
             Create | Register | Locate | Query | DiscoverVersions => None,
             _ => payload
@@ -249,6 +252,7 @@ impl Batch {
                 Reason::ResponseTooLarge.because(format!("the limit is {} bytes", self.response_bytes_max));
             item = result_item(&self.echoed, Err(&failure));
         }
+
         let payload = item.field(tag::RESPONSE_PAYLOAD).ok();
         let sets_placeholder =
             [Create, Register, Import, ReKey, Locate, Check]
@@ -263,6 +267,7 @@ impl Batch {
                 .and_then(|payload| payload.field(tag::UNIQUE_IDENTIFIER).and_then(Item::text).ok())
                 .map(str::to_owned);
         }
+
         if payload.is_none() && !self.continues_after_failure {
             self.waiting.clear();
         }

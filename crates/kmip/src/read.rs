@@ -30,6 +30,7 @@ impl Scope<'_> {
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<Item>, E> {
         self.check_fence()?;
+
         let payload = &request.payload;
         let (key, object) = match request.operation {
             KmipOperation::Locate => return Ok(self.locate(payload)?.page()?),
@@ -37,6 +38,7 @@ impl Scope<'_> {
             KmipOperation::DiscoverVersions => return Ok(discover_versions(payload)?),
             _ => self.object(request)?,
         };
+
         let mut fields = vec![tag::UNIQUE_IDENTIFIER.text(key.unique_identifier())];
         match request.operation {
             KmipOperation::Get => {

@@ -31,11 +31,13 @@ impl Scope<'_> {
                 Reason::IllegalOperation.because("only a symmetric key in the Raw format can be replaced")
             );
         }
+
         // The second step must not fail for a reason that is known now.
         self.retirement(request, KeyId::multi_region([0; 16]))?
             .object
             .check_limits()
             .map_err(|error| Reason::InvalidField.because(error.to_string()))?;
+
         let mut given = Vec::new();
         if let Some(template) = payload.optional(tag::TEMPLATE_ATTRIBUTE, Ok)? {
             template.allow_only(&[tag::ATTRIBUTE])?;
@@ -44,6 +46,7 @@ impl Scope<'_> {
                 .map(Attribute::parse)
                 .collect::<Result<_, _>>()?;
         }
+
         let mut attributes = self.inherited(key, old, payload.optional(tag::OFFSET, Item::interval)?);
         attributes.retain(|held| {
             !given
@@ -52,6 +55,7 @@ impl Scope<'_> {
         });
         attributes.extend(given);
         attributes.push(link(REPLACED_OBJECT, key.unique_identifier()));
+
         let create = tag::REQUEST_PAYLOAD.structure([
             tag::OBJECT_TYPE.enumeration(codes::object_type(KmipObjectType::SymmetricKey)),
             tag::TEMPLATE_ATTRIBUTE.structure(attributes.into_iter().map(Attribute::into_item)),
@@ -74,6 +78,7 @@ impl Scope<'_> {
             Some((new, old)) => Timestamp(time.0.saturating_add(new.0).saturating_sub(old.0)),
             None => time,
         };
+
         // An end date in the past would leave the replacement unable to encrypt.
         let is_future = |time: &Timestamp| *time > self.now;
         // The date of a revocation is no part of the key's schedule. A compromise does not set that date.
@@ -94,6 +99,7 @@ impl Scope<'_> {
                     .filter(is_future),
             ),
         ];
+
         let is_copied = |name: &&str| match *name {
             ALGORITHM | LENGTH => true,
             LINK | PROCESS_START_DATE | PROTECT_STOP_DATE => false,

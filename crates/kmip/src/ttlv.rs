@@ -228,10 +228,12 @@ fn take_item(input: &mut &[u8], levels_left: usize) -> Result<Item, Failure> {
     *input = rest
         .get(length.next_multiple_of(HEADER_BYTES)..)
         .ok_or_else(truncated)?;
+
     if kind != 1 {
         let invalid = || Reason::InvalidMessage.because("an item has an invalid type, length or value");
         return Ok(tag.with(primitive(kind, bytes).ok_or_else(invalid)?));
     }
+
     if levels_left == 0 {
         return Err(
             Reason::InvalidMessage.because(format!("structures are nested more than {DEPTH_MAX} deep"))
