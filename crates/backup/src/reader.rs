@@ -121,6 +121,7 @@ impl<R: Read> Reader<R> {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(other_file),
             read => read?,
         }
+
         let (magic, version) = preamble.split_at(MAGIC.len());
         if magic != expected {
             return Err(other_file);
@@ -129,6 +130,7 @@ impl<R: Read> Reader<R> {
             1..=FORMAT_VERSION => {}
             newer => return Err(Damage::Newer(newer)),
         }
+
         let mut reader = Self {
             file,
             head: Head::default(),
@@ -140,6 +142,7 @@ impl<R: Read> Reader<R> {
             ended: false,
         };
         reader.digest.update(preamble);
+
         let damaged = reader.damaged();
         let (kind, check, body) = reader.frame()?;
         let head = Head::decode(body.as_slice())
@@ -185,6 +188,7 @@ impl<R: Read> Reader<R> {
         if self.ended {
             return Ok(None);
         }
+
         let number = self.next;
         let damaged = self.damaged();
         let digest = self.digest.clone().finalize().into();
@@ -192,6 +196,7 @@ impl<R: Read> Reader<R> {
         if check_of(&self.id, number, kind, &body) != check {
             return Err(damaged);
         }
+
         match kind {
             Kind::Encrypted => Ok(Some((number, body))),
             Kind::Head => Err(damaged),
@@ -207,6 +212,7 @@ impl<R: Read> Reader<R> {
         if self.file.read(&mut [0])? > 0 {
             return Err(Damage::Surplus(self.offset));
         }
+
         let key = self.head.signing_public.as_slice().try_into();
         let signature = tail.signature.as_slice().try_into();
         let (Ok(key), Ok(signature)) = (key, signature) else {
@@ -215,6 +221,7 @@ impl<R: Read> Reader<R> {
         let signed = signed_fields(&self.id, tail.rows, digest);
         let verified = RegionVerifyingKey::from_bytes(key).verify(&signed, &Signature(signature));
         verified.map_err(|_| Damage::Signature)?;
+
         self.rows = tail.rows;
         self.ended = true;
         Ok(())
@@ -237,6 +244,7 @@ impl<R: Read> Reader<R> {
         if !try_fill(&mut self.file, &mut header)? {
             return Err(cut);
         }
+
         let kind = header[0];
         let rest = &header[1..];
         let (length, check) = rest.split_at(4);
@@ -246,10 +254,12 @@ impl<R: Read> Reader<R> {
             return Err(self.damaged());
         }
         let kind = Kind::from_byte(kind).ok_or(self.damaged())?;
+
         let mut body = vec![0; length];
         if !try_fill(&mut self.file, &mut body)? {
             return Err(cut);
         }
+
         self.digest.update(header);
         self.digest.update(&body);
         self.next += 1;

@@ -81,6 +81,7 @@ impl<R: Read> Reader<R> {
     ) -> Result<(), E> {
         let head = self.head();
         let mut indexes = head.segment.as_ref().ok_or(Damage::NotASegment)?.first_index..=head.log_index;
+
         while let Some(frame) = self.next_plaintext(key)? {
             for row in rows(frame.expose()) {
                 let entry = row.and_then(Entry::decode).ok_or(Damage::Entries)?;
@@ -91,6 +92,7 @@ impl<R: Read> Reader<R> {
                 visit(entry)?;
             }
         }
+
         if !indexes.is_empty() {
             return Err(Damage::Entries.into());
         }
