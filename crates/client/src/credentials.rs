@@ -47,7 +47,9 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
     for line in text.split(['\r', '\n']).map(str::trim) {
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             section = name.trim().trim_start_matches("profile ").trim();
-        } else if let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with(['#', ';'])) {
+        } else if !line.starts_with(['#', ';'])
+            && let Some((name, value)) = line.split_once('=')
+        {
             // No value contains a space, so what follows one is a comment.
             let value = value.split_whitespace().next().unwrap_or_default();
             settings.push((
