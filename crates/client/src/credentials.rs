@@ -59,6 +59,7 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
             ));
         }
     }
+
     let first = settings.first().map(|(section, ..)| *section);
     let only = first.filter(|first| settings.iter().all(|(section, ..)| section == first));
     let profile = profile.or(only).unwrap_or("default");
@@ -69,6 +70,7 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
         found.map(|(.., value)| *value)
     };
     let require = |name| find(name).ok_or_else(|| format!("has no {name} in the profile {profile:?}"));
+
     Ok(Credentials::from_keys(
         require("aws_access_key_id")?,
         require("aws_secret_access_key")?,

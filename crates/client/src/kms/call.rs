@@ -86,6 +86,7 @@ impl KmsApi {
                 _ => error.to_string(),
             }))
         };
+
         let request = signed_request(&self.url, &self.region, &credentials.into(), operation, input)
             .map_err(|error| Error::Call(describe(&error.to_string())))?;
         let response = self
@@ -94,11 +95,13 @@ impl KmsApi {
             .await
             .map_err(broken)?;
         let response = response.read(RESPONSE_BYTES_MAX).await.map_err(broken)?;
+
         let status = response.status();
         let body = Zeroizing::new(Vec::<u8>::from(response.into_body()));
         if status == StatusCode::OK {
             return serde_json::from_slice(&body).map_err(|_| malformed(operation));
         }
+
         let error: ErrorResponse = serde_json::from_slice(&body).unwrap_or_default();
         let message = error.capitalized_message.or(error.message);
         Err(match error.exception.rsplit('#').next() {

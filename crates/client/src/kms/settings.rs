@@ -46,9 +46,11 @@ pub fn kms_url(region: &str, endpoint: Option<&str>, ca: Option<&Path>) -> Resul
     if region.is_empty() || !region.bytes().all(is_allowed) {
         return Err(format!("region {region:?} must be a name such as us-east-1"));
     }
+
     let suffix = if region.starts_with("cn-") { ".cn" } else { "" };
     let of_aws = || format!("https://kms.{region}.amazonaws.com{suffix}");
     let text = endpoint.map_or_else(of_aws, str::to_owned);
+
     let malformed = || "endpoint must be https://HOST or https://HOST:PORT".to_owned();
     let url: Uri = text.parse().map_err(|_| malformed())?;
     let host = url.host().ok_or_else(malformed)?;
@@ -59,6 +61,7 @@ pub fn kms_url(region: &str, endpoint: Option<&str>, ca: Option<&Path>) -> Resul
     if !is_bare || url.path() != "/" || url.query().is_some() {
         return Err(malformed());
     }
+
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     let is_loopback = host == "localhost" || address.is_ok_and(|address| address.is_loopback());
     match url.scheme_str() {
