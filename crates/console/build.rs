@@ -7,11 +7,13 @@ use std::{env, fs, io};
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=assets");
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("assets");
+
     let mut source = String::new();
     for folder in ["shared", "account", "operator"] {
         let mut files = Vec::new();
         collect_files(&root.join(folder), &mut files)?;
         files.sort();
+
         source += &format!("static {}: &[File] = &[\n", folder.to_uppercase());
         for file in files {
             let name = file.strip_prefix(&root)?;
@@ -19,6 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
         source += "];\n";
     }
+
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("files.rs"), source)?;
     Ok(())
 }
