@@ -96,11 +96,13 @@ impl ContextObservation {
 
     /// The reason for which a certificate was rejected, provided that no node accepted the connection.
     pub(crate) fn denial(&self) -> Option<&str> {
-        let reason = self.nodes.iter().find_map(|node| match &node.result {
+        if self.responses().next().is_some() {
+            return None;
+        }
+        self.nodes.iter().find_map(|node| match &node.result {
             Err(NodeError::Denied(reason)) => Some(reason.as_str()),
             _ => None,
-        });
-        reason.filter(|_| self.responses().next().is_none())
+        })
     }
 }
 
@@ -122,7 +124,8 @@ impl LegacyResponses {
 
     fn peer(&self, pair: &RegionPair, now_s: i64) -> PeerHealth {
         let identity = pair.identity.clone().unwrap_or_default();
-        let (name, heartbeat) = (&identity.name, pair.greeting.as_ref());
+        let name = &identity.name;
+        let heartbeat = pair.greeting.as_ref();
         let mut losses = self.losses.iter().flat_map(|losses| &losses.regions);
         let mut outboxes = self.replication.iter().flat_map(|all| &all.peers);
         let lag_ms = outboxes.find(|outbox| outbox.region == *name).map(|outbox| {

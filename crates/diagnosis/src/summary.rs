@@ -29,8 +29,11 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         is_reported.then_some(AuditState::Ok)
     };
     let split_brain = rules::is_in_split_brain(topology, region);
-    let lags: Option<Vec<u64>> = region.peers().map(|peer| peer.lag_ms).collect();
-    let lags = lags.filter(|_| region.health.is_some());
+    let lags: Option<Vec<u64>> = if region.health.is_some() {
+        region.peers().map(|peer| peer.lag_ms).collect()
+    } else {
+        None
+    };
     let backup = rules::backup_state(region);
     let continuous = rules::continuous_backup(region);
     let builds = rules::builds(region);
@@ -49,7 +52,9 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
             .into_iter()
             .collect(),
         approvals: region.nodes.iter().map(|node| node.approvals).min(),
-        unprotected_keys: (region.health.as_ref())
+        unprotected_keys: region
+            .health
+            .as_ref()
             .filter(|health| !health.stand_in_partners.is_empty())
             .map(|health| health.unprotected_keys.clone().into_iter().collect()),
         audit_retention_s: trails().filter_map(|trail| trail.retention_s).min(),
@@ -65,9 +70,10 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         reachability: region.reachability(),
         nodes_reachable: region.nodes.len(),
         nodes_queried: region.nodes.len() + region.failures.len(),
-        quorum: match topology.is_up(region) {
-            true => Some(true),
-            false => region.nodes.first().map(|_| false),
+        quorum: if topology.is_up(region) {
+            Some(true)
+        } else {
+            region.nodes.first().map(|_| false)
         },
         disk,
         audit,

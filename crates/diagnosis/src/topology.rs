@@ -75,10 +75,9 @@ impl<'a> Topology<'a> {
                 None => unidentified.push(context),
             }
         }
-        topology
-            .regions
-            .iter_mut()
-            .for_each(|region| region.merge_contexts(observations.now_s));
+        for region in &mut topology.regions {
+            region.merge_contexts(observations.now_s);
+        }
         for (cluster, name) in topology.peer_names() {
             topology.entry(cluster.as_deref(), &name);
         }
@@ -223,7 +222,9 @@ impl<'a> Topology<'a> {
 impl<'a> Region<'a> {
     /// Rebuilds `nodes`, `failures` and `health` from `contexts`.
     fn merge_contexts(&mut self, now_s: i64) {
-        let (mut nodes, mut failures, mut responding) = (Vec::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut failures = Vec::new();
+        let mut responding = Vec::new();
         let accepted = self.contexts.iter().filter(|context| context.denial().is_none());
         for node in accepted.flat_map(|context| &context.nodes) {
             let endpoint = node.endpoint.as_str();
@@ -252,15 +253,14 @@ impl<'a> Region<'a> {
             .and_then(|node| node.health.clone());
         let legacy = self.contexts.iter().find_map(|context| context.legacy.as_ref());
         self.health = reported.or_else(|| legacy.map(|legacy| legacy.to_health(now_s)));
-        (self.nodes, self.failures) = (nodes, failures);
+        self.nodes = nodes;
+        self.failures = failures;
         // If every member has responded, an unreachable endpoint is that of a removed or a spare node.
         let members = self.best_node().map_or(&[][..], |node| &node.members);
-        if self.has_quorum()
-            && !members.is_empty()
-            && members
-                .iter()
-                .all(|member| self.nodes.iter().any(|node| node.node_id == member.node_id))
-        {
+        let have_all_responded = members
+            .iter()
+            .all(|member| self.nodes.iter().any(|node| node.node_id == member.node_id));
+        if self.has_quorum() && !members.is_empty() && have_all_responded {
             let observed = self.contexts.iter().flat_map(|context| &context.nodes);
             let absent: Vec<&str> = observed
                 .filter(|node| matches!(node.result, Err(NodeError::Unreachable(_))))
@@ -272,7 +272,9 @@ impl<'a> Region<'a> {
 
     /// Whether the node at a failed endpoint is running, but one side rejected the other's certificate.
     pub(crate) fn is_denied(&self, endpoint: &str) -> bool {
-        (self.contexts.iter().flat_map(|context| &context.nodes))
+        self.contexts
+            .iter()
+            .flat_map(|context| &context.nodes)
             .any(|node| node.endpoint == endpoint && matches!(node.result, Err(NodeError::Denied(_))))
     }
 
@@ -328,11 +330,12 @@ impl<'a> Region<'a> {
 
     /// Says how to apply a setting, given as its name in the topology and in `kmsd.toml`.
     pub(crate) fn how_to_set(&self, in_topology: &str, in_config: &str) -> String {
-        match self.nodes.iter().any(|node| node.is_from_setup) {
-            true => format!(
+        if self.nodes.iter().any(|node| node.is_from_setup) {
+            format!(
                 "{in_topology} in the topology, run `kmsctl setup`, install its files, and restart the nodes one at a time."
-            ),
-            false => format!("{in_config} in every kmsd.toml, and restart the nodes one at a time."),
+            )
+        } else {
+            format!("{in_config} in every kmsd.toml, and restart the nodes one at a time.")
         }
     }
 

@@ -15,25 +15,26 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         region.reachability(),
         Reachability::Reachable | Reachability::Unreachable
     );
+    let is_presumed_up =
+        (topology.is_up(region) && !lacks_quorum(region)) || region.reachability() == Reachability::Denied;
+    let has_sealed_node = region.nodes.iter().any(|node| is_sealed(node));
     if topology.is_failed_over(region) {
         let is_explained = region.is_fenced() || is_in_split_brain(topology, region);
         if !is_explained {
             problems.push(failed_over(topology, region));
         }
-    } else if (topology.is_up(region) && !lacks_quorum(region))
-        || region.reachability() == Reachability::Denied
-    {
+    } else if is_presumed_up {
         if was_queried && !region.has_quorum() {
             problems.push(unreachable_from_here(topology, region, &links));
         }
         problems.extend(peer_link_down(topology, region, &links));
-    } else if region.nodes.iter().any(|node| is_sealed(node)) && region.failures.is_empty() {
+    } else if has_sealed_node && region.failures.is_empty() {
         // The sealed nodes are the cause, and have a problem of their own.
     } else if region.best_node().is_some() {
         problems.push(no_quorum(topology, region));
     } else if !region.nodes.is_empty() {
         // A sealed node does not know whether it has data.
-        if !region.nodes.iter().any(|node| is_sealed(node)) {
+        if !has_sealed_node {
             problems.push(not_bootstrapped(topology, region, &links));
         }
     } else if was_queried || links.iter().any(|link| link.state != LinkState::Unknown) {
@@ -76,9 +77,10 @@ fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
             ),
             _ => continue,
         };
-        let effect = match is_checked {
-            true => "Another context reaches the region, so only this context is affected.",
-            false => "The effect on callers is unknown. This does not mean that the region is down.",
+        let effect = if is_checked {
+            "Another context reaches the region, so only this context is affected."
+        } else {
+            "The effect on callers is unknown. This does not mean that the region is down."
         };
         let problem = Problem::warning(ProblemKind::AccessDenied, region, summary)
             .failing_if(is_failing)
@@ -94,29 +96,27 @@ fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
 
 fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let name = &region.name;
-    let (state, advice) = match topology.is_up(region) {
-        true => (
+    let (state, advice) = if topology.is_up(region) {
+        (
             "It is running again, but has not caught up with its peers yet.",
             "It catches up automatically once it reaches them.",
-        ),
-        false => (
+        )
+    } else {
+        (
             "It has not returned.",
             "If its disks are intact, start its nodes: it rejoins automatically. Otherwise restore it from a \
              backup, or dismiss it from the council.",
-        ),
+        )
     };
     let links = topology.links_to(region);
     let witness = links.iter().find(|link| link.from.has_quorum() && link.peer.lost);
     let command = witness.and_then(|link| topology.command(link.from, &["disaster", "status"]));
     let is_cut_off = region.is_serving() && links.iter().all(|link| link.state == LinkState::Silent);
-    let effect = match is_cut_off {
-        true => {
-            "It still serves requests, but no peer reaches it, so revocations do not apply there. Repair \
-                 the network or stop its nodes."
-        }
-        false => {
-            "Its callers need a stand-in or another region, which serves only protected and replicated keys."
-        }
+    let effect = if is_cut_off {
+        "It still serves requests, but no peer reaches it, so revocations do not apply there. Repair \
+         the network or stop its nodes."
+    } else {
+        "Its callers need a stand-in or another region, which serves only protected and replicated keys."
     };
     Problem::warning(
         ProblemKind::FailedOver,
@@ -182,7 +182,9 @@ fn peer_link_down(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_
 }
 
 fn no_quorum(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
-    let (name, voters, responding) = (&region.name, region.voter_count(), region.nodes.len());
+    let name = &region.name;
+    let voters = region.voter_count();
+    let responding = region.nodes.len();
     let summary = format!(
         "{name} has no quorum: it needs {} of its {}, and {} {}{}.",
         voters / 2 + 1,
@@ -380,12 +382,13 @@ fn dependents(links: &[Link<'_, '_>]) -> String {
 fn still_working(topology: &Topology<'_>, region: &Region<'_>) -> String {
     let mut serving = topology.others(region);
     serving.retain(|other| other.is_serving() && !topology.is_witness(other));
-    match serving.is_empty() {
-        true => String::new(),
-        false => format!(
+    if serving.is_empty() {
+        String::new()
+    } else {
+        format!(
             " Its keys still work in {} if they have a copy there.",
             names(&serving)
-        ),
+        )
     }
 }
 

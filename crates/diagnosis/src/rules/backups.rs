@@ -37,7 +37,8 @@ pub(crate) fn continuous_backup(region: &Region<'_>) -> Option<ContinuousBackup>
 }
 
 fn behind(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let (report, name) = (continuous_backup(region)?, &region.name);
+    let report = continuous_backup(region)?;
+    let name = &region.name;
     let advice =
         "Repair the backup store, or the leader's access to it. The leader then catches up by itself.";
     if report.waiting_materials > 0 && report.lag_ms.is_none_or(|ms| ms > WAITING_MAX_MS) {

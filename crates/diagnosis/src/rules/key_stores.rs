@@ -19,7 +19,8 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     for store in region.health.iter().flat_map(|health| &health.key_stores) {
         // A node that lags may still report an earlier connection state.
         let is_current = |view: &&KeyStoreHealth| view.id == store.id && view.state == store.state;
-        let views: Vec<_> = (region.node_health())
+        let views: Vec<_> = region
+            .node_health()
             .filter_map(|(node, health)| Some((node, health.key_stores.iter().find(is_current)?)))
             .collect();
         let found = [
@@ -45,7 +46,8 @@ fn unavailable(region: &Region<'_>, store: &KeyStoreHealth, views: &Views<'_>) -
             .iter()
             .filter_map(|(node, view)| Some((*node, view.problem.as_ref()?)))
     };
-    let (ids, title): (Vec<u64>, _) = (failing().map(|(node, _)| node).collect(), title(region, store));
+    let ids: Vec<u64> = failing().map(|(node, _)| node).collect();
+    let title = title(region, store);
     let (_, reason) = failing().next()?;
     let (summary, advice) = match &store.error_code {
         Some(code) => (
@@ -66,10 +68,11 @@ fn unavailable(region: &Region<'_>, store: &KeyStoreHealth, views: &Views<'_>) -
             (true, false) => "Requests for its keys fail on such a node. Other keys are not affected.",
         })
         .advice(advice);
-    Some(match store.store_type == HSM_STORE {
-        true => problem,
-        false => problem.runbook(EXTERNAL_GUIDE),
-    })
+    if store.store_type == HSM_STORE {
+        Some(problem)
+    } else {
+        Some(problem.runbook(EXTERNAL_GUIDE))
+    }
 }
 
 fn hsm_down(region: &Region<'_>, store: &KeyStoreHealth, views: &Views<'_>) -> Option<Problem> {

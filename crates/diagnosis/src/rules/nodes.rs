@@ -61,7 +61,8 @@ fn silent_members(region: &Region<'_>) -> Vec<u64> {
 }
 
 fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let (name, mut sentences) = (&region.name, Vec::new());
+    let name = &region.name;
+    let mut sentences = Vec::new();
     for (id, health) in region.node_health() {
         if let Some(ms) = health.commits_stalled_ms {
             sentences.push(format!(
@@ -88,9 +89,10 @@ fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     let rejects_changes = nodes_where(region, |health| health.commits_stalled_ms.is_some()).is_some();
     let problem = Problem::warning(ProblemKind::LogStalled, region, sentences.join(" "))
         .failing_if(rejects_changes)
-        .effect(match rejects_changes {
-            true => "Every change fails, including revocations.",
-            false => "Changes succeed, but may stop if another node fails.",
+        .effect(if rejects_changes {
+            "Every change fails, including revocations."
+        } else {
+            "Changes succeed, but may stop if another node fails."
         })
         .advice(
             "Check the MTU and the bandwidth of the links between the nodes, and their disks. A node that is \
@@ -100,7 +102,8 @@ fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
 }
 
 fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let (name, silent) = (&region.name, silent_members(region));
+    let name = &region.name;
+    let silent = silent_members(region);
     let failures: Vec<_> = region
         .failures
         .iter()
@@ -190,12 +193,11 @@ fn disk_full(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let summary = format!("The data disk is full on {} of {}.", nodes(&full), region.name);
     let problem = Problem::warning(ProblemKind::DiskFull, region, summary)
         .failing_if(rejects_changes)
-        .effect(match rejects_changes {
-            true => {
-                "All changes except revocations are rejected. Encrypt and Decrypt work until the space \
-                 that is reserved for the audit trail runs out."
-            }
-            false => "Requests still succeed, but changes are rejected once a majority of the disks is full.",
+        .effect(if rejects_changes {
+            "All changes except revocations are rejected. Encrypt and Decrypt work until the space \
+             that is reserved for the audit trail runs out."
+        } else {
+            "Requests still succeed, but changes are rejected once a majority of the disks is full."
         })
         .advice(
             "Free or add space on the disk, but delete nothing in the data folder. The node recovers \
@@ -290,8 +292,12 @@ pub(crate) fn worst_clock_offset_ms(region: &Region<'_>) -> Option<i64> {
 }
 
 fn log_time_stopped(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let health = region.health.as_ref().filter(|_| region.has_quorum())?;
-    let (name, offset_ms) = (&region.name, health.log_time_offset_ms?);
+    if !region.has_quorum() {
+        return None;
+    }
+    let health = region.health.as_ref()?;
+    let name = &region.name;
+    let offset_ms = health.log_time_offset_ms?;
     let gap = duration(offset_ms.unsigned_abs() / 1_000);
     let (summary, advice) = match health.log_time_hold_ms {
         Some(ms) => (

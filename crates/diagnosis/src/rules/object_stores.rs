@@ -29,7 +29,8 @@ const BACKUP: &str = "backup";
 
 /// Reports one problem for all purposes, because they usually share a server and so a cause.
 pub(super) fn check(region: &Region<'_>) -> Option<Problem> {
-    let (mut sentences, mut effects) = (Vec::new(), vec!["Calls on existing keys are not affected."]);
+    let mut sentences = Vec::new();
+    let mut effects = vec!["Calls on existing keys are not affected."];
     for (purpose, store, effect) in PURPOSES {
         let (ids, failures): (Vec<u64>, Vec<_>) = failures(region, purpose).unzip();
         if let Some(longest) = failures.into_iter().max_by_key(|failure| failure.failing_s) {

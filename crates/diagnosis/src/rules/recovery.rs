@@ -41,7 +41,10 @@ fn loss_resolution(region: &Region<'_>) -> u64 {
 
 /// Whether `region` still acts on its own decisions although `kept` has declared it lost by break-glass.
 fn defies(region: &Region<'_>, kept: &Region<'_>) -> bool {
-    let Some(view_of_region) = kept.peer(&region.name).filter(|_| !region.is_fenced()) else {
+    if region.is_fenced() {
+        return false;
+    }
+    let Some(view_of_region) = kept.peer(&region.name) else {
         return false;
     };
     match (&region.health, region.peer(&kept.name)) {
@@ -73,7 +76,10 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
                   decrypt on the other side, and revocations do not reach it.";
     let Some(kept) = region_to_keep(topology, region) else {
         let opponents: Vec<_> = region.peers().filter(|peer| peer.split_brain).collect();
-        let opponents = (!opponents.is_empty()).then(|| list(opponents.iter().map(|peer| &peer.region)))?;
+        if opponents.is_empty() {
+            return None;
+        }
+        let opponents = list(opponents.iter().map(|peer| &peer.region));
         let summary =
             format!("Split brain: the council decisions of {name} conflict with those of {opponents}.");
         let problem = Problem::failing(ProblemKind::SplitBrain, region, summary)
@@ -232,7 +238,10 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
 }
 
 fn positive_count(region: &Region<'_>, count: impl Fn(&NodeHealth) -> Option<u64>) -> Option<u64> {
-    let health = region.health.as_ref().filter(|_| region.has_quorum())?;
+    if !region.has_quorum() {
+        return None;
+    }
+    let health = region.health.as_ref()?;
     count(health).filter(|count| *count > 0)
 }
 

@@ -85,11 +85,10 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             [topology.command(member, &["council", "admit", name])],
         ));
     }
-    if topology.is_witness(region)
-        || others
-            .iter()
-            .any(|other| lacks_council(other) && other.name < *name)
-    {
+    let is_reported_by_another = others
+        .iter()
+        .any(|other| lacks_council(other) && other.name < *name);
+    if topology.is_witness(region) || is_reported_by_another {
         return None;
     }
     let peers = list(region.peers().map(|peer| &peer.region));

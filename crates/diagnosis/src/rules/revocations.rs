@@ -7,7 +7,9 @@ use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind};
 
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let known: Vec<&RevokedCertificates> = (topology.regions.iter())
+    let known: Vec<&RevokedCertificates> = topology
+        .regions
+        .iter()
         .filter(|other| other.cluster == region.cluster)
         .flat_map(|other| &other.nodes)
         .flat_map(|node| &node.revoked_certificates)
@@ -32,7 +34,8 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     let older = ids(&|node| node.revoked_certificates.is_empty() && !known.is_empty());
     let unsaved = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_save_failed));
     let unshared = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_sharing_failed));
-    let (kind, name) = (ProblemKind::RevocationMissing, &region.name);
+    let kind = ProblemKind::RevocationMissing;
+    let name = &region.name;
     let problem = if !lacking.is_empty() {
         Problem::failing(kind, region, format!("A certificate revocation has not reached {} of {name}.", nodes(&lacking)))
             .advice("Run `kmsctl certificates revoke` again without a holder. If the CA is your own, install its list on every node.")

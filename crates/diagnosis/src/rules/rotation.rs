@@ -11,11 +11,10 @@ use crate::{Problem, ProblemKind};
 const REWRAP_SECONDS_MAX: i64 = 6 * 3_600;
 
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let keys = region
-        .best_node()?
-        .key_hierarchy
-        .as_ref()
-        .filter(|_| region.has_quorum())?;
+    if !region.has_quorum() {
+        return None;
+    }
+    let keys = region.best_node()?.key_hierarchy.as_ref()?;
     match &keys.root_key_rotation {
         Some(rotation) => Some(root_key_rotation(topology, region, rotation)),
         None => stuck_rewrap(topology, region, keys).or_else(|| destruction(topology, region, keys)),
@@ -36,13 +35,10 @@ fn root_key_rotation(topology: &Topology<'_>, region: &Region<'_>, rotation: &Ro
         None => format!("It is waiting for node {}, which has not reported.", node.node_id),
     }));
     Problem::warning(ProblemKind::RotationWaiting, region, sentences.join(" "))
-        .effect(match rotation.committed {
-            true => {
-                "Callers are not affected. The region uses the new key, but a node still has the old one."
-            }
-            false => {
-                "Callers are not affected. The region still uses the old key, and seals cannot be changed."
-            }
+        .effect(if rotation.committed {
+            "Callers are not affected. The region uses the new key, but a node still has the old one."
+        } else {
+            "Callers are not affected. The region still uses the old key, and seals cannot be changed."
         })
         .advice("Start and unseal any node that is down, or remove it if it is gone.")
         .run(

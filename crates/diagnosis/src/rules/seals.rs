@@ -73,14 +73,13 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
         sentences.collect::<Vec<_>>().join(" "),
     )
     .failing_if(!is_serving)
-    .effect(match is_serving {
-        true => {
-            "A sealed node serves no requests and does not vote. Do not restart the other nodes.".to_owned()
-        }
-        false => format!(
+    .effect(if is_serving {
+        "A sealed node serves no requests and does not vote. Do not restart the other nodes.".to_owned()
+    } else {
+        format!(
             "Every request to {} fails. A sealed node loses no data: do not bootstrap or restore the region.",
             region.name
-        ),
+        )
     })
     .advice(match seals().next() {
         Some(_) => "A node unseals within 30 seconds once its HSM, KMS or root key file is back.",
@@ -89,14 +88,15 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
              place. If the data folders are empty because a restore failed, stop the nodes and repeat it."
         }
     });
-    Some(match seals().any(|seal| seal.provider != "file") {
-        true => problem.run("unseal now", [topology.command(region, &["seal", "unseal"])]),
-        false => problem,
-    })
+    if seals().all(|seal| seal.provider == "file") {
+        return Some(problem);
+    }
+    Some(problem.run("unseal now", [topology.command(region, &["seal", "unseal"])]))
 }
 
 fn seal_failing(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let (mut failures, mut is_at_risk) = (Vec::new(), false);
+    let mut failures = Vec::new();
+    let mut is_at_risk = false;
     for (id, report, seals) in unsealed(region) {
         is_at_risk |= seals.iter().all(|seal| seal.problem.is_some());
         let of_seals = seals.iter().filter_map(|seal| {
@@ -123,12 +123,11 @@ fn seal_failing(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
         sentences.collect::<Vec<_>>().join(" "),
     )
     .failing_if(is_at_risk)
-    .effect(match is_at_risk {
-        true => {
-            "Callers are not affected yet, but a node has no seal that opens. Do not restart it: its \
-                     memory may hold the last copy of the root key."
-        }
-        false => "Callers are not affected, but a node that restarts may stay sealed.",
+    .effect(if is_at_risk {
+        "Callers are not affected yet, but a node has no seal that opens. Do not restart it: its \
+         memory may hold the last copy of the root key."
+    } else {
+        "Callers are not affected, but a node that restarts may stay sealed."
     })
     .advice("Repair the seal, or add a new one with `kmsctl seal add` and then remove it.");
     Some(problem.run(
@@ -199,10 +198,11 @@ fn seals_differ(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
     // Each node creates its own automatic seals, but all must accept the same shares and passphrases.
     let mut variants: BTreeMap<&str, BTreeSet<_>> = BTreeMap::new();
     for seal in reports.iter().flat_map(|(_, _, seals)| seals) {
-        let created_at = seal
-            .created_at
-            .filter(|_| !seal.automatic)
-            .map(|at| (at.seconds, at.nanos));
+        let created_at = if seal.automatic {
+            None
+        } else {
+            seal.created_at.map(|at| (at.seconds, at.nanos))
+        };
         variants
             .entry(&seal.name)
             .or_default()
@@ -229,8 +229,10 @@ fn seals_differ(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
             ));
         }
     }
-    let summary = (!sentences.is_empty()).then(|| sentences.join(" "))?;
-    let problem = Problem::warning(ProblemKind::SealsDiffer, region, summary)
+    if sentences.is_empty() {
+        return None;
+    }
+    let problem = Problem::warning(ProblemKind::SealsDiffer, region, sentences.join(" "))
         .effect("Callers are not affected, but what unseals one node may not unseal another.")
         .advice("Repeat the `kmsctl seal add` or `kmsctl seal remove` that did not reach every node.");
     Some(problem.run(
