@@ -4,7 +4,7 @@ use kms_proto::admin::v1::NodeHealth;
 use kms_text::{count, plural};
 
 use crate::text::list;
-use crate::topology::{Region, Topology};
+use crate::topology::{Link, Region, Topology};
 use crate::{Problem, ProblemKind};
 
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
@@ -188,17 +188,11 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
         .filter(|link| link.peer.council_member && !link.from.is_fenced() && !topology.is_witness(link.from))
         .collect();
     let Some(voter) = voters.iter().min_by_key(|link| !topology.is_preferred(link.from)) else {
-        if links
+        let has_fenced_member = links
             .iter()
-            .any(|link| link.peer.council_member && link.from.is_fenced())
-        {
-            let mut arguments = vec!["council", "refound", "--dry-run"];
-            for witness in links
-                .iter()
-                .filter(|link| topology.is_witness(link.from) && !link.from.is_fenced())
-            {
-                arguments.extend(["--without", &witness.from.name]);
-            }
+            .any(|link| link.peer.council_member && link.from.is_fenced());
+        if has_fenced_member {
+            let arguments = refound_arguments(topology, &links);
             commands.push(topology.command(region, &arguments));
             return problem
                 .runbook("docs/runbooks/all-regions-lost.md")
@@ -214,27 +208,41 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
                 [topology.command(region, &["region", "unfence", "--dry-run"])],
             );
     };
-    let other_members = topology.others(region).into_iter().filter(|other| {
-        other.name == voter.from.name
-            || voter
-                .from
-                .peer(&other.name)
-                .is_some_and(|peer| peer.council_member)
-    });
-    let (up, down): (Vec<_>, Vec<_>) =
-        other_members.partition(|other| topology.is_up(other) && !other.is_fenced());
     let mut arguments = vec!["disaster", "readmit", &region.name];
     let mut advice =
         "First repeat the revocations that were made since the backup: after these commands the \
                       fence is lifted automatically."
             .to_owned();
-    if up.len() * 2 <= up.len() + down.len() + 1 {
+    if !others_have_majority(topology, region, voter.from) {
         arguments.push("--break-glass");
         advice += " The other regions are not a majority, so a second operator must repeat the last command \
                    with the approval that it prints.";
     }
     commands.push(topology.command(voter.from, &arguments));
     problem.advice(advice).run("readmit the region", commands)
+}
+
+/// Returns the arguments that preview a re-formed council without the witness regions that are not fenced.
+fn refound_arguments<'t>(topology: &Topology<'_>, links: &[Link<'t, '_>]) -> Vec<&'t str> {
+    let mut arguments = vec!["council", "refound", "--dry-run"];
+    for witness in links
+        .iter()
+        .filter(|link| topology.is_witness(link.from) && !link.from.is_fenced())
+    {
+        arguments.extend(["--without", &witness.from.name]);
+    }
+    arguments
+}
+
+/// Whether the other members that are up and not fenced are a majority of the council that `voter` reports.
+/// That council includes `region`.
+fn others_have_majority(topology: &Topology<'_>, region: &Region<'_>, voter: &Region<'_>) -> bool {
+    let other_members = topology.others(region).into_iter().filter(|other| {
+        other.name == voter.name || voter.peer(&other.name).is_some_and(|peer| peer.council_member)
+    });
+    let (up, down): (Vec<_>, Vec<_>) =
+        other_members.partition(|other| topology.is_up(other) && !other.is_fenced());
+    up.len() * 2 > up.len() + down.len() + 1
 }
 
 fn positive_count(region: &Region<'_>, count: impl Fn(&NodeHealth) -> Option<u64>) -> Option<u64> {
