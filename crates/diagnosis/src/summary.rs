@@ -28,6 +28,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         let is_reported = region.nodes.iter().any(|node| node.audit_trail.is_some());
         is_reported.then_some(AuditState::Ok)
     };
+
     let split_brain = rules::is_in_split_brain(topology, region);
     let lags: Option<Vec<u64>> = if region.health.is_some() {
         region.peers().map(|peer| peer.lag_ms).collect()
@@ -47,6 +48,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         .iter()
         .flat_map(|node| &node.seals)
         .flat_map(|node| &node.seals);
+
     RegionSummary {
         seal_providers: BTreeSet::from_iter(seals.map(|seal| seal.provider.clone()))
             .into_iter()

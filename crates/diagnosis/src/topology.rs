@@ -65,6 +65,7 @@ impl<'a> Topology<'a> {
             observations,
             regions: Vec::new(),
         };
+
         let mut unidentified = Vec::new();
         for context in &observations.contexts {
             match context.responses().next() {
@@ -78,9 +79,11 @@ impl<'a> Topology<'a> {
         for region in &mut topology.regions {
             region.merge_contexts(observations.now_s);
         }
+
         for (cluster, name) in topology.peer_names() {
             topology.entry(cluster.as_deref(), &name);
         }
+
         // A context that is named after its region identifies it for the contexts that share its endpoints.
         unidentified.sort_by_key(|context| topology.find_by_name(context).is_none());
         for context in unidentified {
@@ -92,6 +95,7 @@ impl<'a> Topology<'a> {
             region.contexts.push(context);
             region.merge_contexts(observations.now_s);
         }
+
         // A region keeps its row in the report when it goes down.
         topology.regions.sort_by_key(|region| {
             let is_own = |context: &ContextObservation| region.has_context(&context.name);
@@ -239,6 +243,7 @@ impl<'a> Region<'a> {
                 }
             }
         }
+
         nodes.sort_by_key(|node| (node.node_id, &node.store_id));
         nodes.dedup_by(|a, b| a.node_id == b.node_id && a.store_id == b.store_id);
         failures.retain(|(endpoint, _)| !responding.contains(endpoint));
@@ -255,6 +260,7 @@ impl<'a> Region<'a> {
         self.health = reported.or_else(|| legacy.map(|legacy| legacy.to_health(now_s)));
         self.nodes = nodes;
         self.failures = failures;
+
         // If every member has responded, an unreachable endpoint is that of a removed or a spare node.
         let members = self.best_node().map_or(&[][..], |node| &node.members);
         let have_all_responded = members

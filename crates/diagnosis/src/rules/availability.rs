@@ -18,6 +18,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     let is_presumed_up =
         (topology.is_up(region) && !lacks_quorum(region)) || region.reachability() == Reachability::Denied;
     let has_sealed_node = region.nodes.iter().any(|node| is_sealed(node));
+
     if topology.is_failed_over(region) {
         let is_explained = region.is_fenced() || is_in_split_brain(topology, region);
         if !is_explained {
@@ -51,6 +52,7 @@ fn lacks_quorum(region: &Region<'_>) -> bool {
 fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
     let is_checked = !region.nodes.is_empty();
     let nothing_is_checked = topology.regions.iter().all(|region| region.nodes.is_empty());
+
     let mut problems = Vec::new();
     for (endpoint, reason) in region
         .failures
@@ -63,6 +65,7 @@ fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
             .advice("Compare its admin certificate, CA and revocation list with those of the other nodes.");
         problems.push(problem);
     }
+
     for context in &region.contexts {
         let name = &context.name;
         let (summary, is_failing) = match (context.denial(), &context.credentials_error) {
@@ -77,6 +80,7 @@ fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
             ),
             _ => continue,
         };
+
         let effect = if is_checked {
             "Another context reaches the region, so only this context is affected."
         } else {
@@ -108,6 +112,7 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
              backup, or dismiss it from the council.",
         )
     };
+
     let links = topology.links_to(region);
     let witness = links.iter().find(|link| link.from.has_quorum() && link.peer.lost);
     let command = witness.and_then(|link| topology.command(link.from, &["disaster", "status"]));
@@ -118,6 +123,7 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     } else {
         "Its callers need a stand-in or another region, which serves only protected and replicated keys."
     };
+
     Problem::warning(
         ProblemKind::FailedOver,
         region,

@@ -41,6 +41,7 @@ fn behind(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let name = &region.name;
     let advice =
         "Repair the backup store, or the leader's access to it. The leader then catches up by itself.";
+
     if report.waiting_materials > 0 && report.lag_ms.is_none_or(|ms| ms > WAITING_MAX_MS) {
         let summary = format!(
             "The backup store of {name} lacks {}.",
@@ -52,6 +53,7 @@ fn behind(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             .run("use new keys at the risk of losing them", [topology.command(region, &["backup", "require", "off"])]);
         return Some(problem);
     }
+
     let lag = duration(report.lag_ms.filter(|ms| *ms > LAG_MAX_MS)? / 1_000);
     let summary = format!("The backup store of {name} lacks the changes of up to {lag}.");
     let problem = Problem::warning(ProblemKind::BackupBehind, region, summary)

@@ -86,6 +86,7 @@ fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     if sentences.is_empty() || !region.has_quorum() {
         return None;
     }
+
     let rejects_changes = nodes_where(region, |health| health.commits_stalled_ms.is_some()).is_some();
     let problem = Problem::warning(ProblemKind::LogStalled, region, sentences.join(" "))
         .failing_if(rejects_changes)
@@ -112,6 +113,7 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     if !region.has_quorum() || (silent.is_empty() && failures.is_empty()) {
         return None;
     }
+
     let mut sentences = Vec::new();
     if !silent.is_empty() {
         sentences.push(format!("The leader of {name} cannot reach {}.", nodes(&silent)));
@@ -121,6 +123,7 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             .iter()
             .map(|(endpoint, reason)| format!("No status from {endpoint}: {reason}.")),
     );
+
     let voters = region.voter_count();
     let down = silent.len().max(failures.len());
     let effect = match voters.saturating_sub(down + voters / 2 + 1) {
@@ -130,6 +133,7 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             count(spare, "more node")
         ),
     };
+
     let problem = Problem::warning(ProblemKind::NodeDown, region, sentences.join(" "))
         .effect(effect)
         .advice("Read the end of the node's log, and start it. If its disk is gone, replace the node.");
@@ -298,6 +302,7 @@ fn log_time_stopped(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let health = region.health.as_ref()?;
     let name = &region.name;
     let offset_ms = health.log_time_offset_ms?;
+
     let gap = duration(offset_ms.unsigned_abs() / 1_000);
     let (summary, advice) = match health.log_time_hold_ms {
         Some(ms) => (
@@ -315,6 +320,7 @@ fn log_time_stopped(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         ),
         None => return None,
     };
+
     let problem = Problem::warning(ProblemKind::LogTimeStopped, region, summary)
         .effect("Keys work and replicate. Scheduled deletions and automatic rotations wait.")
         .advice(advice);

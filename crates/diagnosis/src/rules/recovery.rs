@@ -47,6 +47,7 @@ fn defies(region: &Region<'_>, kept: &Region<'_>) -> bool {
     let Some(view_of_region) = kept.peer(&region.name) else {
         return false;
     };
+
     match (&region.health, region.peer(&kept.name)) {
         // Comparing both reports also finds a split brain while the two regions cannot reach each other, and
         // ignores a flag that is outdated since `disaster settle`.
@@ -74,6 +75,7 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     let name = &region.name;
     let effect = "Both sides can act as primary for the same keys and accounts. New ciphertexts may not \
                   decrypt on the other side, and revocations do not reach it.";
+
     let Some(kept) = region_to_keep(topology, region) else {
         let opponents: Vec<_> = region.peers().filter(|peer| peer.split_brain).collect();
         if opponents.is_empty() {
@@ -94,6 +96,7 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     if !defies(region, kept) {
         return None;
     }
+
     let kept_name = &kept.name;
     let summary = format!(
         "Split brain: {kept_name} declared {name} lost with break-glass, but {name} is running and does not \
@@ -109,6 +112,7 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     if loss_resolution(region) < loss_resolution(kept) {
         return Some(problem.advice(advice).run(&purpose, [settle]));
     }
+
     // The failover that is kept must be newer than every failover of the other side.
     let promote = [
         "disaster",
@@ -175,6 +179,7 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
     let incarnation = region.best_node().map(|node| &node.incarnation);
     let mut links = topology.links_to(region);
     links.retain(|link| link.from.has_quorum());
+
     let mut commands: Vec<Option<String>> = links
         .iter()
         .filter(|link| Some(&link.peer.incarnation) != incarnation)
@@ -183,6 +188,7 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
             topology.command(link.from, &["region", "pair", "--with", with, "--mutual"])
         })
         .collect();
+
     let voters: Vec<_> = links
         .iter()
         .filter(|link| link.peer.council_member && !link.from.is_fenced() && !topology.is_witness(link.from))
@@ -208,6 +214,7 @@ fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Pr
                 [topology.command(region, &["region", "unfence", "--dry-run"])],
             );
     };
+
     let mut arguments = vec!["disaster", "readmit", &region.name];
     let mut advice =
         "First repeat the revocations that were made since the backup: after these commands the \

@@ -61,6 +61,7 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     if !lacks_council(region) {
         return None;
     }
+
     let has_council = |other: &&Region<'_>| {
         other
             .health
@@ -72,6 +73,7 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         Problem::warning(ProblemKind::NoCouncil, region, summary)
             .effect("Callers are not affected now, but a region outside the council cannot fail over.")
     };
+
     if let Some(member) = others.iter().copied().find(has_council) {
         let problem = problem(format!(
             "{name} is paired, but has not been admitted to the council."
@@ -85,12 +87,14 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             [topology.command(member, &["council", "admit", name])],
         ));
     }
+
     let is_reported_by_another = others
         .iter()
         .any(|other| lacks_council(other) && other.name < *name);
     if topology.is_witness(region) || is_reported_by_another {
         return None;
     }
+
     let peers = list(region.peers().map(|peer| &peer.region));
     let problem = problem(format!("{name} is paired with {peers}, but there is no council.")).advice(
         "If `kmsctl setup apply` was interrupted, run it again. Otherwise all regions must be up, and \

@@ -22,6 +22,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
                 && other.digest != own.digest
         })
     };
+
     let ids = |test: &dyn Fn(&RegionStatusResponse) -> bool| -> Vec<u64> {
         region
             .nodes
@@ -34,6 +35,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     let older = ids(&|node| node.revoked_certificates.is_empty() && !known.is_empty());
     let unsaved = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_save_failed));
     let unshared = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_sharing_failed));
+
     let kind = ProblemKind::RevocationMissing;
     let name = &region.name;
     let problem = if !lacking.is_empty() {
@@ -58,6 +60,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
         } else {
             return None;
         };
+
         let summary = format!(
             "Writing a revocation list to {place} failed on {} of {name}.",
             nodes(&failed)

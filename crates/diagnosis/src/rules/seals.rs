@@ -62,6 +62,7 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
         let verb = plural(ids.len(), "is", "are");
         format!("In {}, {} {verb} sealed: {cause}.", region.name, nodes(ids))
     });
+
     let is_serving = topology.is_up(region);
     let seals = || {
         let reports = region.nodes.iter().flat_map(|node| &node.seals);
@@ -88,6 +89,7 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
              place. If the data folders are empty because a restore failed, stop the nodes and repeat it."
         }
     });
+
     if seals().all(|seal| seal.provider == "file") {
         return Some(problem);
     }
@@ -115,6 +117,7 @@ fn seal_failing(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
                 .map(|text| (text, id)),
         );
     }
+
     let sentences = grouped(failures)?.into_iter();
     let sentences = sentences.map(|(text, ids)| format!("On {} of {}, {text}.", nodes(&ids), region.name));
     let problem = Problem::warning(
@@ -195,6 +198,7 @@ fn seals_differ(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
     let mut reports = unsealed(region);
     // A node without any seal is reported as failing.
     reports.retain(|(_, _, seals)| !seals.is_empty());
+
     // Each node creates its own automatic seals, but all must accept the same shares and passphrases.
     let mut variants: BTreeMap<&str, BTreeSet<_>> = BTreeMap::new();
     for seal in reports.iter().flat_map(|(_, _, seals)| seals) {
@@ -208,6 +212,7 @@ fn seals_differ(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
             .or_default()
             .insert((&seal.provider, created_at));
     }
+
     let mut sentences = Vec::new();
     for (name, variants) in &variants {
         let lacking = reports
@@ -232,6 +237,7 @@ fn seals_differ(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
     if sentences.is_empty() {
         return None;
     }
+
     let problem = Problem::warning(ProblemKind::SealsDiffer, region, sentences.join(" "))
         .effect("Callers are not affected, but what unseals one node may not unseal another.")
         .advice("Repeat the `kmsctl seal add` or `kmsctl seal remove` that did not reach every node.");
