@@ -80,7 +80,9 @@ pub async fn check_connection(
     password: &str,
 ) -> Result<(), MemberError> {
     let pin = config.pin_for(password);
-    let (mut is_accepted, mut any_works, mut failure) = (false, false, None);
+    let mut is_accepted = false;
+    let mut any_works = false;
+    let mut failure = None;
     for member in &config.members {
         let result = match Connection::open(member, worker, 1).await {
             Ok(connection) => match connection.login(&pin, false).await {
@@ -106,7 +108,10 @@ pub async fn check_connection(
             },
         }
     }
-    failure.filter(|_| !any_works).map_or(Ok(()), Err)
+    match failure {
+        Some(error) if !any_works => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// The HSMs of one key store, as one process uses them. Dropping it ends the workers.
@@ -268,7 +273,8 @@ impl Cluster {
         let mut attempts = vec![Attempts::default(); self.members.len()];
         loop {
             let lease = self.lease(&attempts).await?;
-            let (member, serving) = (&self.members[lease.member], &lease.serving);
+            let member = &self.members[lease.member];
+            let serving = &lease.serving;
             let result = match key {
                 Some(key) => {
                     member
@@ -301,13 +307,15 @@ impl Cluster {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         loop {
             let mut changes = self.changes();
-            let (mut ready, mut reasons, mut may_become_ready) = (Vec::new(), Vec::new(), false);
+            let mut ready = Vec::new();
+            let mut reasons = Vec::new();
+            let mut may_become_ready = false;
             for (index, member) in self.members.iter().enumerate() {
-                match attempts[index]
-                    .exhausted()
-                    .cloned()
-                    .map_or_else(|| member.worker(), Err)
-                {
+                let worker = match attempts[index].exhausted() {
+                    Some(error) => Err(error.clone()),
+                    None => member.worker(),
+                };
+                match worker {
                     Ok(Some(serving)) if !serving.is_suspect() => ready.push((index, serving)),
                     Ok(_) => {
                         may_become_ready = true;
@@ -343,7 +351,8 @@ impl Cluster {
 /// Queues for a session of every member, and returns the first that is free. Earlier members are preferred.
 async fn first_free_session(members: &[(usize, Arc<Serving>)]) -> Lease {
     let wait = |(member, serving): &(usize, Arc<Serving>)| {
-        let (member, serving) = (*member, Arc::clone(serving));
+        let member = *member;
+        let serving = Arc::clone(serving);
         Box::pin(async move {
             let Ok(session) = Arc::clone(&serving.sessions).acquire_owned().await else {
                 return std::future::pending().await;

@@ -142,7 +142,8 @@ impl ClusterConfig {
         )?;
         let mut names = BTreeSet::new();
         for member in &self.members {
-            let unique = require(names.insert(&member.name), "another member has the same name");
+            let is_new = names.insert(&member.name);
+            let unique = require(is_new, "another member has the same name");
             let checked = unique.and_then(|()| member.check());
             checked.map_err(|problem| format!("member {:?}: {problem}", member.name))?;
         }

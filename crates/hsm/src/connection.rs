@@ -246,7 +246,7 @@ impl Shared {
         // The worker exits when its input ends. Its output stays open so that no write fails before then.
         drop(stdin);
         let has_responded = lock(&self.calls).has_responded;
-        if let (Err(error), true) = (&result, has_responded) {
+        if has_responded && let Err(error) = &result {
             let detail = format!("its worker ended ({})", error.kind());
             self.close(MemberError::new(&self.member, Cause::Unreachable, detail));
         }

@@ -98,7 +98,8 @@ struct Metrics {
 
 impl Metrics {
     fn new(cluster: &str, member: &str) -> Self {
-        let (cluster, member) = (|| cluster.to_owned(), || member.to_owned());
+        let cluster = || cluster.to_owned();
+        let member = || member.to_owned();
         let calls = |outcome: &'static str| counter!("kms_hsm_calls_total", "cluster" => cluster(), "member" => member(), "outcome" => outcome);
         Self {
             up: gauge!("kms_hsm_up", "cluster" => cluster(), "member" => member()),
@@ -297,14 +298,12 @@ impl Member {
         let sessions = cluster.sessions + RESERVED_SESSIONS;
         let connection = Connection::open(&self.config, &self.common.worker, sessions).await?;
         self.check_login_allowed()?;
-        connection
-            .login(&self.common.pin, false)
-            .await
-            .inspect_err(|error| {
-                if matches!(error.cause, Cause::PinRejected | Cause::PinLocked) {
-                    self.forbid_login();
-                }
-            })?;
+        if let Err(error) = connection.login(&self.common.pin, false).await {
+            if matches!(error.cause, Cause::PinRejected | Cause::PinLocked) {
+                self.forbid_login();
+            }
+            return Err(error);
+        }
         test_token(&connection, cluster).await?;
         self.check_health(&connection).await?;
         if cluster.key_sync == KeySync::Concord {
@@ -354,7 +353,8 @@ impl Member {
                 self.set_state(MemberState::Filling, None);
             }
         }
-        let (cluster, keys) = (&self.common.config.id, missing.len());
+        let cluster = &self.common.config.id;
+        let keys = missing.len();
         tracing::info!(
             cluster,
             member = self.name(),
@@ -422,7 +422,8 @@ impl Member {
         if previous == state {
             return;
         }
-        let (cluster, member) = (&self.common.config.id, self.name());
+        let cluster = &self.common.config.id;
+        let member = self.name();
         match &state {
             MemberState::Up => tracing::info!(cluster, member, "an HSM is in service"),
             MemberState::Down(error) => {

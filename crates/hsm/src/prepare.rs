@@ -62,7 +62,8 @@ pub async fn prepare(
         ));
     }
     let pin = config.pin_for(password);
-    let (mut hsms, mut failures) = (Vec::new(), Vec::new());
+    let mut hsms = Vec::new();
+    let mut failures = Vec::new();
     for member in &config.members {
         match Hsm::open(member, worker, &pin, options).await {
             Ok(hsm) => hsms.push(hsm),

@@ -111,7 +111,8 @@ fn open(queue: &Arc<Queue>) {
     let started = opened.and_then(|(device, sessions)| {
         let device = Arc::new(device);
         for session in sessions {
-            let (queue, device) = (Arc::clone(queue), Arc::clone(&device));
+            let queue = Arc::clone(queue);
+            let device = Arc::clone(&device);
             let spawned = thread::Builder::new().spawn(move || {
                 while let Some(Request { id, operation }) = queue.next() {
                     let operation = operation.ok_or_else(out_of_order);

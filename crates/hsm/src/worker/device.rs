@@ -78,14 +78,16 @@ impl Device {
 
     pub(super) fn login(&self, session: &Session, request: &Login) -> Result<(), Failure> {
         let mut role = lock(&self.role);
-        if role.take().is_some() {
+        let previous = role.take();
+        if previous.is_some() {
             retry(|| session.logout())?;
             // A logout invalidates the handles of private objects.
             *lock(&self.transfer_key) = None;
         }
-        let (user, pin_name) = match request.officer {
-            true => (UserType::So, "the security officer's PIN"),
-            false => (UserType::User, "the PIN"),
+        let (user, pin_name) = if request.officer {
+            (UserType::So, "the security officer's PIN")
+        } else {
+            (UserType::User, "the PIN")
         };
         let had_failures = self.has_failed_logins(request.officer)?;
         // A login is not repeated here, because each attempt may count towards locking the PIN.

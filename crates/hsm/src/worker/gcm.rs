@@ -100,10 +100,13 @@ impl Device {
                 ..Response::default()
             }),
             Err(failure) if failure.cause() != Cause::Refused => Err(failure),
-            Err(failure) => match self.is_usable(session, &request.name, key)? {
-                true => Err(failure),
-                false => Ok(Outcome::KeyNotLoaded.into()),
-            },
+            Err(failure) => {
+                if self.is_usable(session, &request.name, key)? {
+                    Err(failure)
+                } else {
+                    Ok(Outcome::KeyNotLoaded.into())
+                }
+            }
         }
     }
 

@@ -37,7 +37,8 @@ pub(super) fn generate_pair(
         Attribute::Extractable(false),
         Attribute::Sign(false),
     ];
-    let (public, private) = ([public, &size].concat(), [private, &protection].concat());
+    let public = [public, &size].concat();
+    let private = [private, &protection].concat();
     Ok(retry(|| {
         session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)
     })?)

@@ -153,14 +153,15 @@ impl Device {
             Attribute::Verify(false),
             Attribute::Derive(false),
         ];
-        template.extend(match self.is_officer() {
-            true => vec![
+        template.extend(if self.is_officer() {
+            vec![
                 Attribute::Token(false),
                 Attribute::Private(false),
                 Attribute::Trusted(true),
                 Attribute::WrapWithTrusted(true),
-            ],
-            false => stored_attributes()?,
+            ]
+        } else {
+            stored_attributes()?
         });
         Ok(template)
     }
