@@ -71,37 +71,8 @@ pub async fn prepare(
             Err(error) => failures.push(error),
         }
     }
-    let holder = hsms.iter().position(|hsm| hsm.trusted.is_some());
-    if holder.is_none() && !failures.is_empty() {
-        return Err(invalid(&format!(
-            "no HSM that responds has the transfer key, and one that does not respond may have it: {}",
-            join(&failures)
-        )));
-    }
-    if holder.is_none() && (!options.generate || hsms.is_empty()) {
-        return Err(invalid(
-            "no HSM has the transfer key. If the cluster is new, pass --new to generate one. Otherwise add an \
-             HSM that has it to the configuration, because existing keys are lost without it",
-        ));
-    }
-    let source = hsms.remove(holder.unwrap_or_default());
-    let with_officer = !options.officer_pins.is_empty();
-    let trusted = source.trusted.unwrap_or(with_officer);
-    if with_officer && !trusted {
-        return Err(invalid(
-            "the transfer key was generated without the security officer and cannot become trusted; omit the \
-             officer's PIN",
-        ));
-    }
-    let is_writing = source.trusted.is_none() || hsms.iter().any(|hsm| hsm.trusted.is_none());
-    let mut involved = hsms.iter().filter(|hsm| hsm.trusted.is_none()).chain([&source]);
-    if let Some(hsm) = involved.find(|hsm| trusted && is_writing && hsm.officer_pin.is_none()) {
-        return Err(invalid(&format!(
-            "a trusted transfer key needs the security officer's PIN of {}; pass --officer or \
-             --officer-pin-file",
-            hsm.name
-        )));
-    }
+    let source = hsms.remove(choose_source(&hsms, &failures, options)?);
+    let trusted = decide_trust(&source, &hsms, options)?;
     let outcome = match source.trusted {
         Some(_) => Prepared::Unchanged,
         None => source.generate().await.map(|()| Prepared::Generated)?,
@@ -113,32 +84,7 @@ pub async fn prepare(
         .data;
     report(source.name, Ok(outcome));
     for hsm in &hsms {
-        let outcome = async {
-            let outcome = match hsm.trusted {
-                Some(_) => Prepared::Unchanged,
-                None => copy(&source, hsm)
-                    .await
-                    .map(|()| Prepared::CopiedFrom(source.name.to_owned()))?,
-            };
-            match hsm
-                .connection
-                .call(Operation::TestTransferKey(sample.to_vec()))
-                .await
-            {
-                Ok(_) => Ok(outcome),
-                // Either of the two may be the one with the wrong key.
-                Err(error) if error.cause == Cause::NotPrepared => {
-                    let detail = format!(
-                        "its transfer key differs from that of {}; delete the object concord-transfer-key \
-                         from the HSM that does not hold the key store's keys, and run this command again",
-                        source.name
-                    );
-                    Err(hsm.connection.error(Cause::NotPrepared, detail))
-                }
-                Err(error) => Err(error),
-            }
-        };
-        match outcome.await {
+        match provide_and_test(&source, hsm, &sample).await {
             Err(error) if error.cause == Cause::PinRejected => return Err(error.into()),
             outcome => report(hsm.name, outcome),
         }
@@ -147,6 +93,83 @@ pub async fn prepare(
         report(&error.member.clone(), Err(error));
     }
     Ok(trusted)
+}
+
+/// Returns the index of the first HSM that has the transfer key, or of the HSM that is to generate it.
+fn choose_source(
+    hsms: &[Hsm<'_>],
+    failures: &[MemberError],
+    options: &PrepareOptions,
+) -> Result<usize, HsmError> {
+    if let Some(holder) = hsms.iter().position(|hsm| hsm.trusted.is_some()) {
+        return Ok(holder);
+    }
+    if !failures.is_empty() {
+        return Err(invalid(&format!(
+            "no HSM that responds has the transfer key, and one that does not respond may have it: {}",
+            join(failures)
+        )));
+    }
+    if !options.generate || hsms.is_empty() {
+        return Err(invalid(
+            "no HSM has the transfer key. If the cluster is new, pass --new to generate one. Otherwise add an \
+             HSM that has it to the configuration, because existing keys are lost without it",
+        ));
+    }
+    Ok(0)
+}
+
+/// Returns whether the transfer key is or will be trusted. Fails if the officers' PINs do not fit that.
+fn decide_trust(source: &Hsm<'_>, others: &[Hsm<'_>], options: &PrepareOptions) -> Result<bool, HsmError> {
+    let with_officer = !options.officer_pins.is_empty();
+    let trusted = source.trusted.unwrap_or(with_officer);
+    if with_officer && !trusted {
+        return Err(invalid(
+            "the transfer key was generated without the security officer and cannot become trusted; omit the \
+             officer's PIN",
+        ));
+    }
+    let is_writing = source.trusted.is_none() || others.iter().any(|hsm| hsm.trusted.is_none());
+    let mut involved = others.iter().filter(|hsm| hsm.trusted.is_none()).chain([source]);
+    if trusted
+        && is_writing
+        && let Some(hsm) = involved.find(|hsm| hsm.officer_pin.is_none())
+    {
+        return Err(invalid(&format!(
+            "a trusted transfer key needs the security officer's PIN of {}; pass --officer or \
+             --officer-pin-file",
+            hsm.name
+        )));
+    }
+    Ok(trusted)
+}
+
+/// Copies the transfer key to `hsm` if it has none, and tests it with `sample`, a key wrapped by `source`.
+async fn provide_and_test(source: &Hsm<'_>, hsm: &Hsm<'_>, sample: &[u8]) -> Result<Prepared, MemberError> {
+    let outcome = match hsm.trusted {
+        Some(_) => Prepared::Unchanged,
+        None => {
+            copy(source, hsm).await?;
+            Prepared::CopiedFrom(source.name.to_owned())
+        }
+    };
+    match hsm
+        .connection
+        .call(Operation::TestTransferKey(sample.to_vec()))
+        .await
+    {
+        Ok(_) => Ok(outcome),
+        // Either of the two may be the one with the wrong key.
+        Err(error) if error.cause == Cause::NotPrepared => {
+            let detail = format!(
+                "its transfer key differs from that of {}; delete the object concord-transfer-key \
+                 from the HSM that does not hold the key store's keys, and run this command again",
+                source.name
+            );
+            Err(hsm.connection.error(Cause::NotPrepared, detail))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 impl<'a> Hsm<'a> {
