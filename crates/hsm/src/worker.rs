@@ -108,23 +108,29 @@ fn open(queue: &Arc<Queue>) {
         Some(Operation::Open(open)) => Device::open(&open),
         _ => Err(out_of_order()),
     };
-    let started = opened.and_then(|(device, sessions)| {
-        let device = Arc::new(device);
-        for session in sessions {
-            let queue = Arc::clone(queue);
-            let device = Arc::clone(&device);
-            let spawned = thread::Builder::new().spawn(move || {
-                while let Some(Request { id, operation }) = queue.next() {
-                    let operation = operation.ok_or_else(out_of_order);
-                    queue.respond(id, operation.and_then(|it| perform(&device, &session, it)));
-                }
-            });
-            let describe = |error| format!("the worker cannot start a thread: {error}");
-            spawned.map_err(|error| Failure::new(Cause::ModuleNotLoaded, describe(error)))?;
-        }
-        Ok(Response::default())
-    });
+    let started = match opened {
+        Ok((device, sessions)) => start_threads(queue, device, sessions),
+        Err(failure) => Err(failure),
+    };
     queue.respond(id, started);
+}
+
+/// Starts a thread for each session, which performs requests from the queue.
+fn start_threads(queue: &Arc<Queue>, device: Device, sessions: Vec<Session>) -> Result<Response, Failure> {
+    let device = Arc::new(device);
+    for session in sessions {
+        let queue = Arc::clone(queue);
+        let device = Arc::clone(&device);
+        let spawned = thread::Builder::new().spawn(move || {
+            while let Some(Request { id, operation }) = queue.next() {
+                let operation = operation.ok_or_else(out_of_order);
+                queue.respond(id, operation.and_then(|it| perform(&device, &session, it)));
+            }
+        });
+        let describe = |error| format!("the worker cannot start a thread: {error}");
+        spawned.map_err(|error| Failure::new(Cause::ModuleNotLoaded, describe(error)))?;
+    }
+    Ok(Response::default())
 }
 
 fn perform(device: &Device, session: &Session, operation: Operation) -> Result<Response, Failure> {
