@@ -83,6 +83,7 @@ pub async fn check_connection(
     let mut is_accepted = false;
     let mut any_works = false;
     let mut failure = None;
+
     for member in &config.members {
         let result = match Connection::open(member, worker, 1).await {
             Ok(connection) => match connection.login(&pin, false).await {
@@ -96,6 +97,7 @@ pub async fn check_connection(
             },
             Err(error) => Err(error),
         };
+
         match result {
             Ok(()) => any_works = true,
             Err(error) => match error.cause {
@@ -108,6 +110,7 @@ pub async fn check_connection(
             },
         }
     }
+
     match failure {
         Some(error) if !any_works => Err(error),
         _ => Ok(()),
@@ -271,6 +274,7 @@ impl Cluster {
         let _queued = self.enqueue()?;
         let limit = self.common.config.timeout();
         let mut attempts = vec![Attempts::default(); self.members.len()];
+
         loop {
             let lease = self.lease(&attempts).await?;
             let member = &self.members[lease.member];
@@ -287,6 +291,7 @@ impl Cluster {
                         .await
                 }
             };
+
             match result {
                 Ok(response) => return Ok(response),
                 Err(error) => {
@@ -305,6 +310,7 @@ impl Cluster {
     async fn lease(&self, attempts: &[Attempts]) -> Result<Lease, HsmError> {
         let deadline = self.wait_deadline();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+
         loop {
             let mut changes = self.changes();
             let mut ready = Vec::new();
@@ -324,10 +330,13 @@ impl Cluster {
                     Err(error) => reasons.push(error),
                 }
             }
+
             let unavailable = || HsmError::Unavailable(join(&reasons));
             if ready.is_empty() && !may_become_ready {
                 return Err(unavailable());
             }
+
+            // Prefer the fewest failed attempts, then the most free sessions. Equal members take turns.
             let first = turn.checked_rem(ready.len()).unwrap_or_default();
             ready.rotate_left(first);
             ready.sort_by_cached_key(|(index, serving)| {
@@ -336,6 +345,7 @@ impl Cluster {
                     std::cmp::Reverse(serving.sessions.available_permits()),
                 )
             });
+
             tokio::select! {
                 biased;
                 _ = changes.changed() => {}

@@ -119,6 +119,7 @@ impl ClusterConfig {
             (11..=16).contains(&suffix.len()) && suffix.bytes().all(is_id_character),
             "id must be \"cluster-\" followed by 11 to 16 letters or digits from 2 to 7, as AWS clients require",
         )?;
+
         let is_account = |id: &String| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_digit());
         require(
             !self.accounts.is_empty() && self.accounts.iter().all(is_account),
@@ -128,9 +129,11 @@ impl ClusterConfig {
             self.pin.matches(PASSWORD_PLACEHOLDER).count() == 1,
             "pin is a template and must contain {password} once; the password belongs in the key store",
         )?;
+
         require_in("timeout_ms", self.timeout_ms, 10..=10_000)?;
         require_in("sessions", self.sessions.into(), 1..=SESSIONS_MAX.into())?;
         require_in("queued_calls_max", self.queued_calls_max.into(), 1..=65_536)?;
+
         require_in(
             "the number of members",
             self.members.len() as u64,
@@ -140,6 +143,7 @@ impl ClusterConfig {
             self.key_sync == KeySync::Vendor || self.members.len() >= 2,
             "key_sync = \"concord\" needs at least two members, because every key is stored in two HSMs",
         )?;
+
         let mut names = BTreeSet::new();
         for member in &self.members {
             let is_new = names.insert(&member.name);

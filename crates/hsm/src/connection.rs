@@ -148,11 +148,13 @@ impl Connection {
         if let Some(reason) = self.close_reason() {
             return Err(reason);
         }
+
         calls.last_id += 1;
         let id = calls.last_id;
         let operation = Some(operation);
         let frame = protocol::encode(&Request { id, operation });
         let frame = frame.map_err(|error| self.error(Cause::Refused, error.to_string()))?;
+
         let sent = self.frames.try_send(frame);
         sent.map_err(|_| self.error(Cause::Unreachable, "its worker does not accept requests"))?;
         calls.pending.insert(id, pending);
@@ -243,6 +245,7 @@ impl Shared {
             result = self.read_responses(&mut stdout) => result,
             _ = self.closed() => Ok(()),
         };
+
         // The worker exits when its input ends. Its output stays open so that no write fails before then.
         drop(stdin);
         let has_responded = lock(&self.calls).has_responded;
@@ -250,6 +253,7 @@ impl Shared {
             let detail = format!("its worker ended ({})", error.kind());
             self.close(MemberError::new(&self.member, Cause::Unreachable, detail));
         }
+
         let status = timeout(2 * EXIT_GRACE, child.wait())
             .await
             .ok()
@@ -262,6 +266,7 @@ impl Shared {
             let detail = format!("its worker ended while loading the module ({status}) {errors}");
             self.close(MemberError::new(&self.member, Cause::ModuleNotLoaded, detail));
         }
+
         if status.is_none() {
             // A process that is stuck in a device driver may not even end when it is killed.
             let _ = timeout(EXIT_GRACE, child.kill()).await;

@@ -277,12 +277,14 @@ impl Member {
                 }
                 Err(error) => error,
             };
+
             let is_final = self.login_forbidden.load(Ordering::SeqCst)
                 && matches!(error.cause, Cause::PinRejected | Cause::PinLocked);
             self.set_state(MemberState::Down(error), None);
             if is_final {
                 return std::future::pending().await;
             }
+
             // The jitter keeps the nodes of a region from logging in and filling at the same instant.
             let jitter = (RandomState::new().hash_one(()) % 1000) as u32;
             sleep(delay / 2 + delay * jitter / 2000).await;
@@ -297,6 +299,8 @@ impl Member {
         self.metrics.starts.increment(1);
         let sessions = cluster.sessions + RESERVED_SESSIONS;
         let connection = Connection::open(&self.config, &self.common.worker, sessions).await?;
+
+        // Logins may have been forbidden while the worker started.
         self.check_login_allowed()?;
         if let Err(error) = connection.login(&self.common.pin, false).await {
             if matches!(error.cause, Cause::PinRejected | Cause::PinLocked) {
@@ -304,6 +308,7 @@ impl Member {
             }
             return Err(error);
         }
+
         test_token(&connection, cluster).await?;
         self.check_health(&connection).await?;
         if cluster.key_sync == KeySync::Concord {
@@ -312,6 +317,7 @@ impl Member {
                 error = self.detect_hang(&connection) => return Err(error),
             }
         }
+
         Ok(Arc::new(Serving {
             connection,
             sessions: Arc::new(Semaphore::new(cluster.sessions as usize)),
@@ -339,6 +345,7 @@ impl Member {
         if missing.is_empty() {
             return Ok(());
         }
+
         // Each node uses its own order, so that two rarely store the same key at once.
         let order = RandomState::new();
         missing.sort_by_cached_key(|key| order.hash_one(&key.name));
@@ -353,6 +360,7 @@ impl Member {
                 self.set_state(MemberState::Filling, None);
             }
         }
+
         let cluster = &self.common.config.id;
         let keys = missing.len();
         tracing::info!(
@@ -387,6 +395,7 @@ impl Member {
             if serving.connection.has_overdue_call() {
                 return self.error(Cause::TimedOut, "one of its sessions hangs");
             }
+
             let was_suspect = serving.is_suspect();
             match self.check_health(&serving.connection).await {
                 Ok(()) => {

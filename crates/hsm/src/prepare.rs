@@ -61,6 +61,7 @@ pub async fn prepare(
             "the cluster has key_sync = \"vendor\", which needs no transfer key",
         ));
     }
+
     let pin = config.pin_for(password);
     let mut hsms = Vec::new();
     let mut failures = Vec::new();
@@ -71,8 +72,10 @@ pub async fn prepare(
             Err(error) => failures.push(error),
         }
     }
+
     let source = hsms.remove(choose_source(&hsms, &failures, options)?);
     let trusted = decide_trust(&source, &hsms, options)?;
+
     let outcome = match source.trusted {
         Some(_) => Prepared::Unchanged,
         None => source.generate().await.map(|()| Prepared::Generated)?,
@@ -83,12 +86,14 @@ pub async fn prepare(
         .await?
         .data;
     report(source.name, Ok(outcome));
+
     for hsm in &hsms {
         match provide_and_test(&source, hsm, &sample).await {
             Err(error) if error.cause == Cause::PinRejected => return Err(error.into()),
             outcome => report(hsm.name, outcome),
         }
     }
+
     for error in failures {
         report(&error.member.clone(), Err(error));
     }
@@ -104,6 +109,7 @@ fn choose_source(
     if let Some(holder) = hsms.iter().position(|hsm| hsm.trusted.is_some()) {
         return Ok(holder);
     }
+
     if !failures.is_empty() {
         return Err(invalid(&format!(
             "no HSM that responds has the transfer key, and one that does not respond may have it: {}",
@@ -129,6 +135,7 @@ fn decide_trust(source: &Hsm<'_>, others: &[Hsm<'_>], options: &PrepareOptions) 
              officer's PIN",
         ));
     }
+
     let is_writing = source.trusted.is_none() || others.iter().any(|hsm| hsm.trusted.is_none());
     let mut involved = others.iter().filter(|hsm| hsm.trusted.is_none()).chain([source]);
     if trusted
@@ -153,6 +160,7 @@ async fn provide_and_test(source: &Hsm<'_>, hsm: &Hsm<'_>, sample: &[u8]) -> Res
             Prepared::CopiedFrom(source.name.to_owned())
         }
     };
+
     match hsm
         .connection
         .call(Operation::TestTransferKey(sample.to_vec()))

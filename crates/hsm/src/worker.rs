@@ -108,6 +108,7 @@ fn open(queue: &Arc<Queue>) {
         Some(Operation::Open(open)) => Device::open(&open),
         _ => Err(out_of_order()),
     };
+
     let started = match opened {
         Ok((device, sessions)) => start_threads(queue, device, sessions),
         Err(failure) => Err(failure),

@@ -51,6 +51,7 @@ impl Device {
             Cause::Refused => not_loaded(error),
             _ => error.into(),
         })?;
+
         let (slot, token) = find_token(&module, &request.token_label)?;
         if token.user_pin_locked() {
             return Err(pin_locked());
@@ -60,6 +61,7 @@ impl Device {
             let detail = "one more wrong PIN would lock it; log in once with the vendor's tools";
             return Err(Failure::new(Cause::PinLocked, detail));
         }
+
         let sessions =
             (0..request.sessions.min(2 * SESSIONS_MAX)).map(|_| retry(|| module.open_rw_session(slot)));
         let sessions = sessions.collect::<Result<_, _>>()?;
@@ -84,6 +86,7 @@ impl Device {
             // A logout invalidates the handles of private objects.
             *lock(&self.transfer_key) = None;
         }
+
         let (user, pin_name) = if request.officer {
             (UserType::So, "the security officer's PIN")
         } else {
