@@ -62,7 +62,8 @@ impl<E: Display> Failover<E> {
         let mut problems = Vec::new();
         while Instant::now() < deadline {
             if let Some(&index) = order.get(problems.len()) {
-                let (place, endpoint) = (problems.len(), &self.endpoints[index]);
+                let place = problems.len();
+                let endpoint = &self.endpoints[index];
                 running.push(numbered(place, attempt(endpoint)));
                 problems.push(format!("{endpoint} did not respond in time"));
             }
@@ -89,7 +90,8 @@ impl<E: Display> Failover<E> {
 
     /// Returns the indexes of the endpoints, with the avoided ones last.
     fn order(&self) -> Vec<usize> {
-        let (avoided_until, now) = (self.lock(), Instant::now());
+        let avoided_until = self.lock();
+        let now = Instant::now();
         let mut order: Vec<usize> = (0..self.endpoints.len()).collect();
         order.sort_by_key(|&index| avoided_until[index] > now);
         order

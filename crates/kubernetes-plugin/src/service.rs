@@ -167,7 +167,12 @@ impl KeyManagementService for Service {
     async fn decrypt(&self, request: Request<DecryptRequest>) -> Result<Response<DecryptResponse>, Status> {
         let limit = limit_of(&request);
         let ciphertext = request.into_inner().ciphertext;
-        let Some(key_id) = key_id_of(&ciphertext).filter(|_| ciphertext.len() <= CIPHERTEXT_BYTES_MAX) else {
+        let key_id = if ciphertext.len() <= CIPHERTEXT_BYTES_MAX {
+            key_id_of(&ciphertext)
+        } else {
+            None
+        };
+        let Some(key_id) = key_id else {
             return Err(Status::invalid_argument(
                 "the ciphertext is not from this plugin; check that the provider's name has not been reused",
             ));
