@@ -57,6 +57,7 @@ impl<E: Display> Failover<E> {
         let deadline = Instant::now() + limit;
         let order = self.order();
         let head_start = head_start(limit, order.len());
+
         let mut running = FuturesUnordered::new();
         // One entry for each attempt, in the order of `order`.
         let mut problems = Vec::new();
@@ -67,6 +68,7 @@ impl<E: Display> Failover<E> {
                 running.push(numbered(place, attempt(endpoint)));
                 problems.push(format!("{endpoint} did not respond in time"));
             }
+
             match timeout_at(deadline.min(Instant::now() + head_start), running.next()).await {
                 Ok(Some((place, Ok(value)))) => {
                     self.avoid(&order[..place], AVOID_FOR);
@@ -83,6 +85,7 @@ impl<E: Display> Failover<E> {
                 Err(_) => {}
             }
         }
+
         // A problem with a local file is the same for every endpoint.
         problems.dedup();
         Err(problems.join("; "))

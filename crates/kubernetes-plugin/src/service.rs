@@ -177,6 +177,7 @@ impl KeyManagementService for Service {
                 "the ciphertext is not from this plugin; check that the provider's name has not been reused",
             ));
         };
+
         let result = self
             .failover
             .call(limit, |endpoint| endpoint.decrypt(&ciphertext))
