@@ -456,7 +456,9 @@ impl Cluster {
     fn issue_listeners(&self, node: &NodeName) -> anyhow::Result<()> {
         let tls = self.node(node).folder.join("tls");
         private_folder(&tls)?;
-        let (cluster, region, id) = (&self.plan.cluster, &node.region, node.id);
+        let cluster = &self.plan.cluster;
+        let region = &node.region;
+        let id = node.id;
         let uri = || format!("spiffe://{cluster}/region/{region}/node/{id}");
         let raft_dns = format!("node-{id}.{region}.{cluster}.concord.internal");
         let replication_dns = format!("{region}.{cluster}.concord.internal");

@@ -11,7 +11,10 @@ const KEEP_ONE_IN: u64 = 20;
 
 impl Cluster {
     pub(crate) fn node_config(&self, node: &NodeName) -> String {
-        let (cluster, region, id, mode) = (&self.plan().cluster, &node.region, node.id, &self.plan().mode);
+        let cluster = &self.plan().cluster;
+        let region = &node.region;
+        let id = node.id;
+        let mode = &self.plan().mode;
         let filter = &self.plan().log_filter;
         let port = |endpoint| self.port(node, endpoint);
         let listener = |name: &str, endpoint, ca: &Path, advertise: bool| {
@@ -72,15 +75,17 @@ impl Cluster {
 
     fn http_listener(&self, node: &NodeName) -> String {
         let port = self.port(node, Endpoint::Http);
-        let tls = match self.plan().http_tls {
-            true => "certificate = \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n",
-            false => "",
+        let tls = if self.plan().http_tls {
+            "certificate = \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n"
+        } else {
+            ""
         };
         format!("[http]\nlisten = \"127.0.0.1:{port}\"\n{tls}\n")
     }
 
     pub(crate) fn write_kmsctl_config(&self) -> anyhow::Result<()> {
-        let (caller, operator) = (self.caller_files(), self.operator_files());
+        let caller = self.caller_files();
+        let operator = self.operator_files();
         let mut text = format!(
             "default_context = \"{}\"\n",
             self.regions().first().context("no region")?

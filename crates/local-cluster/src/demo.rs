@@ -53,7 +53,8 @@ pub async fn run(cluster: &Cluster, out: &mut (impl Write + Send)) -> anyhow::Re
 /// Returns commands to try next, with this cluster's paths.
 pub fn next_steps(cluster: &Cluster) -> String {
     let config = cluster.kmsctl_config();
-    let (kmsctl, config) = (cluster.binaries().kmsctl.display(), config.display());
+    let kmsctl = cluster.binaries().kmsctl.display();
+    let config = config.display();
     let region = cluster.regions().first().map_or("", String::as_str);
     let state = cluster.folder().display();
     let console = cluster.console_url(region).map(|url| {
@@ -265,7 +266,8 @@ impl<W: Write> Demo<'_, W> {
     }
 
     async fn lose_hsm(&mut self, region: &str) -> anyhow::Result<()> {
-        let (cluster, [stopped, other]) = (self.cluster, HSMS);
+        let cluster = self.cluster;
+        let [stopped, other] = HSMS;
         let store = cluster.connect_key_store().await?;
         self.heading(&format!(
             "Create a key in {stopped} and {other}, and encrypt with it"
@@ -312,7 +314,8 @@ impl<W: Write> Demo<'_, W> {
 
     /// Rotates the key and waits until all of `regions` encrypt with the new material.
     async fn rotate(&mut self, primary: &str, regions: &[String]) -> anyhow::Result<()> {
-        let (cluster, key) = (self.cluster, self.key.clone());
+        let cluster = self.cluster;
+        let key = self.key.clone();
         let before = describe(cluster, primary, &key)?["CurrentKeyMaterialId"].take();
         self.kmsctl(primary, &["rotation", "rotate-now", &key])?;
         for region in regions {
@@ -331,7 +334,8 @@ impl<W: Write> Demo<'_, W> {
     }
 
     async fn wait_for_primary(&mut self, primary: &str, regions: &[String]) -> anyhow::Result<()> {
-        let (cluster, key) = (self.cluster, &self.key);
+        let cluster = self.cluster;
+        let key = &self.key;
         for region in regions {
             let goal = format!("{region} to report {primary} as the primary");
             until(&goal, SETTLED_WITHIN, || async {
@@ -346,7 +350,8 @@ impl<W: Write> Demo<'_, W> {
     }
 
     fn encrypt(&mut self, region: &str) -> anyhow::Result<()> {
-        let (plaintext, ciphertext) = (self.path("demo-message.txt"), self.path("demo-message.kms"));
+        let plaintext = self.path("demo-message.txt");
+        let ciphertext = self.path("demo-message.kms");
         write_private(plaintext.as_ref(), MESSAGE.as_bytes())?;
         let key = self.key.clone();
         self.kmsctl(
@@ -412,10 +417,8 @@ impl<W: Write> Demo<'_, W> {
 /// Checks that the key is enabled in `region`, and that this region considers `primary` its primary.
 fn check_primary(cluster: &Cluster, region: &str, key: &str, primary: &str) -> anyhow::Result<()> {
     let key = describe(cluster, region, key)?;
-    let (state, actual) = (
-        &key["KeyState"],
-        &key["MultiRegionConfiguration"]["PrimaryKey"]["Region"],
-    );
+    let state = &key["KeyState"];
+    let actual = &key["MultiRegionConfiguration"]["PrimaryKey"]["Region"];
     anyhow::ensure!(
         *state == "Enabled" && *actual == primary,
         "the key is {state}, with primary {actual}"

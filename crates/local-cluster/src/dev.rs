@@ -169,11 +169,11 @@ impl DevServer {
             self.seed.apply(cluster).await?;
             let kmip_lines = Box::pin(kmip::add_client(cluster, &self.kmip)).await?;
             banner::print(cluster, &self.options, &self.forwarder, &kmip_lines)?;
-            let substitute = self
-                .options
-                .access_key
-                .as_ref()
-                .filter(|_| self.options.any_credentials);
+            let substitute = if self.options.any_credentials {
+                self.options.access_key.as_ref()
+            } else {
+                None
+            };
             let _http =
                 self.forwarder
                     .serve(cluster, |node| cluster.port(node, Endpoint::Http), substitute)?;
@@ -225,9 +225,10 @@ fn with_node_errors(error: anyhow::Error, cluster: &Cluster) -> anyhow::Error {
         Some(format!("{node}: {last}"))
     });
     let lines: Vec<String> = lines.collect();
-    match lines.is_empty() {
-        true => error,
-        false => anyhow::anyhow!("{error:#} ({})", lines.join("; ")),
+    if lines.is_empty() {
+        error
+    } else {
+        anyhow::anyhow!("{error:#} ({})", lines.join("; "))
     }
 }
 

@@ -76,7 +76,8 @@ impl Cluster {
         }
         let module = require_softhsm()?;
         private_folder(&self.hsm_path(""))?;
-        let (password, officer_pin) = (self.hsm_path("password"), self.hsm_path("officer-pin"));
+        let password = self.hsm_path("password");
+        let officer_pin = self.hsm_path("officer-pin");
         let pins = [
             read_or_generate_pin(&officer_pin)?,
             read_or_generate_pin(&password)?,
@@ -126,7 +127,9 @@ impl Cluster {
     /// # Errors
     /// If a request is rejected, or the store does not connect in time.
     pub async fn connect_key_store(&self) -> anyhow::Result<String> {
-        HSMS.iter().try_for_each(|name| self.start_hsm(name))?;
+        for name in HSMS {
+            self.start_hsm(name)?;
+        }
         let nodes = self.hsm_nodes();
         let node = nodes.first().context("the cluster has no node")?;
         let mut kms = self.kms(node)?;
@@ -234,7 +237,8 @@ impl Cluster {
     /// # Errors
     /// If a node does not report that in time.
     pub async fn wait_for_hsm(&self, name: &str, up: bool) -> anyhow::Result<()> {
-        let (member, value) = (format!("member=\"{name}\""), format!(" {}", u8::from(up)));
+        let member = format!("member=\"{name}\"");
+        let value = format!(" {}", u8::from(up));
         let is_match = |line: &str| line.starts_with("kms_hsm_up{") && line.contains(&member);
         for node in self
             .hsm_nodes()
@@ -281,7 +285,8 @@ fn read_or_generate_pin(path: &Path) -> anyhow::Result<String> {
 
 /// Creates an empty token, and returns the path of its settings. `pins` are the officer's and the user's.
 fn create_token(folder: &Path, label: &str, module: &Path, pins: &[String; 2]) -> anyhow::Result<PathBuf> {
-    let (tokens, settings) = (folder.join("tokens"), folder.join("softhsm2.conf"));
+    let tokens = folder.join("tokens");
+    let settings = folder.join("softhsm2.conf");
     private_folder(&tokens)?;
     let text = format!("directories.tokendir = {}\nlog.level = ERROR\n", tokens.display());
     write_private(&settings, text.as_bytes())?;

@@ -103,9 +103,10 @@ struct Shape {
 impl Shape {
     /// Builds the requested plan. Omitted options are taken from the existing cluster, if there is one.
     fn plan(self, state: &Path, binaries: &Binaries) -> anyhow::Result<Plan> {
-        let mut plan = match Cluster::is_in(state) {
-            true => Cluster::open(state, binaries.clone())?.plan().clone(),
-            false => Plan::new("local", &THREE_REGIONS, NODES, PORT_BASE),
+        let mut plan = if Cluster::is_in(state) {
+            Cluster::open(state, binaries.clone())?.plan().clone()
+        } else {
+            Plan::new("local", &THREE_REGIONS, NODES, PORT_BASE)
         };
         if self.regions.is_none() && self.nodes.is_none() {
             plan.port_base = self.port_base.unwrap_or(plan.port_base);
@@ -203,7 +204,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
 }
 
 async fn up(cluster: &Cluster, with_demo: bool) -> anyhow::Result<()> {
-    let (regions, nodes) = (cluster.regions().len(), cluster.nodes().len());
+    let regions = cluster.regions().len();
+    let nodes = cluster.nodes().len();
     print_line(&format!(
         "Starting {nodes} node{} in {regions} region{}, in {}",
         if nodes == 1 { "" } else { "s" },

@@ -116,7 +116,8 @@ impl NodeFiles {
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {}", command.get_program().display()))?;
-        let (pid, pipe) = (child.id(), child.stdin.take());
+        let pid = child.id();
+        let pipe = child.stdin.take();
         crate::files::write_public(&self.pid(), pid.to_string().as_bytes())?;
         reap_in_background(child);
         self.wait_visible(pid)?;

@@ -30,9 +30,10 @@ impl TemporaryFolder {
         let wanted = FREE_BYTES_PER_REGION.saturating_mul(regions as u64);
         let has_enough =
             statvfs(memory).is_ok_and(|free| free.f_bavail.saturating_mul(free.f_frsize) >= wanted);
-        let place = match has_enough {
-            true => memory.to_owned(),
-            false => std::env::temp_dir(),
+        let place = if has_enough {
+            memory.to_owned()
+        } else {
+            std::env::temp_dir()
         };
         let path = place.join(format!("{PREFIX}{}", std::process::id()));
         crate::files::private_folder(&path)?;

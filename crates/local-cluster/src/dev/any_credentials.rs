@@ -108,6 +108,8 @@ fn foreign_scope(headers: &HeaderMap) -> Option<(&str, &str)> {
         .split_once("Credential=")?;
     let (credential, _) = rest.split_once("/aws4_request")?;
     let mut parts = credential.rsplitn(4, '/');
-    let (service, region, id) = (parts.next()?, parts.next()?, parts.nth(1)?);
+    let service = parts.next()?;
+    let region = parts.next()?;
+    let id = parts.nth(1)?;
     (!is_access_key_id(id, "AKIA") && !is_access_key_id(id, "ASIA")).then_some((region, service))
 }

@@ -77,8 +77,11 @@ impl Forwarder {
     pub(super) fn loopback_urls(&self, regions: &[String]) -> BTreeMap<String, String> {
         let url = |index: usize| {
             let ip = self.0.get(index)?.local_addr().ok()?.ip();
-            self.url(index)
-                .filter(|_| ip.is_loopback() || ip.is_unspecified())
+            if ip.is_loopback() || ip.is_unspecified() {
+                self.url(index)
+            } else {
+                None
+            }
         };
         let regions = regions.iter().enumerate();
         regions

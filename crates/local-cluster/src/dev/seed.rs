@@ -104,10 +104,8 @@ impl SeedKey {
     fn check(&self, regions: &[String], taken: &mut BTreeSet<(String, String)>) -> anyhow::Result<()> {
         match &self.key_id {
             Some(id) => {
-                anyhow::ensure!(
-                    taken.insert((String::new(), id.clone())),
-                    "key_id {id:?} is listed twice"
-                );
+                let is_new = taken.insert((String::new(), id.clone()));
+                anyhow::ensure!(is_new, "key_id {id:?} is listed twice");
                 anyhow::ensure!(
                     self.is_multi_region() == id.starts_with("mrk-"),
                     "key_id must begin with mrk- if and only if the key is multi-Region"
