@@ -30,14 +30,6 @@ impl Cluster {
                  key = \"tls/{name}-key.pem\"\nca = \"{ca}\"\n\n"
             )
         };
-        let mut consensus = "[consensus]\n".to_owned();
-        if let Some(entries) = self.plan().snapshot_every_entries {
-            let keep = entries / KEEP_ONE_IN;
-            consensus += &format!("snapshot_every_entries = {entries}\nkeep_entries = {keep}\n");
-        }
-        if let Some(interval) = self.plan().boot_count_interval_ms {
-            consensus += &format!("boot_count_interval_ms = {interval}\n");
-        }
         let mut text = format!(
             "# Generated for a local cluster. See docs/reference/configuration.md.\ncluster = \"{cluster}\"\n\
              region = \"{region}\"\nnode_id = {id}\nmode = \"{mode}\"\ndata_dir = \"data\"\n\n\
@@ -70,7 +62,19 @@ impl Cluster {
         if let Some(most) = self.plan().on_demand_rotations_max {
             text += &format!("[limits]\non_demand_rotations_max = {most}\n\n");
         }
-        text + &consensus
+        text + &self.consensus_section()
+    }
+
+    fn consensus_section(&self) -> String {
+        let mut consensus = "[consensus]\n".to_owned();
+        if let Some(entries) = self.plan().snapshot_every_entries {
+            let keep = entries / KEEP_ONE_IN;
+            consensus += &format!("snapshot_every_entries = {entries}\nkeep_entries = {keep}\n");
+        }
+        if let Some(interval) = self.plan().boot_count_interval_ms {
+            consensus += &format!("boot_count_interval_ms = {interval}\n");
+        }
+        consensus
     }
 
     fn http_listener(&self, node: &NodeName) -> String {

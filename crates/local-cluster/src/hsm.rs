@@ -82,21 +82,7 @@ impl Cluster {
             read_or_generate_pin(&officer_pin)?,
             read_or_generate_pin(&password)?,
         ];
-        let quote = |path: &Path| serde_json::json!(path.to_string_lossy());
-        let mut entry = format!(
-            "\n[[hsm_clusters]]\nid = \"{CLUSTER_ID}\"\naccounts = [\"{ACCOUNT}\"]\ntrust_anchor = {}\n\
-             gcm_iv = \"caller\"\n",
-            quote(self.authority("hsm")?.certificate())
-        );
-        for name in HSMS {
-            let settings = create_token(&self.hsm_path(name), name, &module, &pins)?;
-            entry += &format!(
-                "\n[[hsm_clusters.members]]\nname = \"{name}\"\nmodule = {}\ntoken_label = \"{name}\"\n\
-                 environment = {{ SOFTHSM2_CONF = {} }}\n",
-                quote(&module),
-                quote(&settings)
-            );
-        }
+        let entry = self.create_tokens(&module, &pins)?;
         let nodes = self.hsm_nodes();
         for node in &nodes {
             let path = self.node(node).config();
@@ -119,6 +105,26 @@ impl Cluster {
             .arg(officer_pin);
         run("kmsd hsm prepare", &mut prepare)?;
         write_private(&self.hsm_path("prepared"), b"")
+    }
+
+    /// Creates a token for each HSM, and returns their `[[hsm_clusters]]` entry for a node's configuration.
+    fn create_tokens(&self, module: &Path, pins: &[String; 2]) -> anyhow::Result<String> {
+        let quote = |path: &Path| serde_json::json!(path.to_string_lossy());
+        let mut entry = format!(
+            "\n[[hsm_clusters]]\nid = \"{CLUSTER_ID}\"\naccounts = [\"{ACCOUNT}\"]\ntrust_anchor = {}\n\
+             gcm_iv = \"caller\"\n",
+            quote(self.authority("hsm")?.certificate())
+        );
+        for name in HSMS {
+            let settings = create_token(&self.hsm_path(name), name, module, pins)?;
+            entry += &format!(
+                "\n[[hsm_clusters.members]]\nname = \"{name}\"\nmodule = {}\ntoken_label = \"{name}\"\n\
+                 environment = {{ SOFTHSM2_CONF = {} }}\n",
+                quote(module),
+                quote(&settings)
+            );
+        }
+        Ok(entry)
     }
 
     /// Starts both HSMs, creates and connects the key store if necessary, and returns its id once every node

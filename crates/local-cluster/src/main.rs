@@ -138,20 +138,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let state = arguments.state;
     match arguments.command {
         Command::Up { shape, no_demo, hsm } => {
-            if hsm {
-                hsm::require_softhsm()?;
-            }
-            let plan = shape.plan(&state, &binaries)?;
-            let is_new = !Cluster::is_in(&state);
-            let cluster = Cluster::open_or_create(&state, binaries, plan)?;
-            if is_new {
-                demo::enable_stand_in(&cluster)?;
-                cluster.enable_console(&BTreeMap::new(), None)?;
-            }
-            if hsm && !cluster.has_hsms() {
-                print_line("Preparing two SoftHSM tokens")?;
-                cluster.add_hsms()?;
-            }
+            let cluster = prepare(&state, binaries, shape, hsm)?;
             up(&cluster, !no_demo).await
         }
         Command::Status => status(&Cluster::open(&state, binaries)?).await,
@@ -201,6 +188,25 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
             ))
         }
     }
+}
+
+/// Opens or creates the cluster in `state`, and adds HSMs to it if `hsm` is set.
+fn prepare(state: &Path, binaries: Binaries, shape: Shape, hsm: bool) -> anyhow::Result<Cluster> {
+    if hsm {
+        hsm::require_softhsm()?;
+    }
+    let plan = shape.plan(state, &binaries)?;
+    let is_new = !Cluster::is_in(state);
+    let cluster = Cluster::open_or_create(state, binaries, plan)?;
+    if is_new {
+        demo::enable_stand_in(&cluster)?;
+        cluster.enable_console(&BTreeMap::new(), None)?;
+    }
+    if hsm && !cluster.has_hsms() {
+        print_line("Preparing two SoftHSM tokens")?;
+        cluster.add_hsms()?;
+    }
+    Ok(cluster)
 }
 
 async fn up(cluster: &Cluster, with_demo: bool) -> anyhow::Result<()> {

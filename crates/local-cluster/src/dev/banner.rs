@@ -60,6 +60,14 @@ pub(super) fn print(
         ),
         None => "Ready. Press Ctrl-C to stop. All keys are then deleted; --folder keeps them.\n".to_owned(),
     };
+    warn_if_exposed(options)?;
+    let mut out = std::io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    Ok(out.flush()?)
+}
+
+/// Warns on standard error if the listener for AWS clients is not on loopback.
+fn warn_if_exposed(options: &Options) -> std::io::Result<()> {
     if let Some(address) = options.listen.filter(|address| !address.ip().is_loopback()) {
         writeln!(
             std::io::stderr(),
@@ -72,9 +80,7 @@ pub(super) fn print(
             }
         )?;
     }
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    Ok(out.flush()?)
+    Ok(())
 }
 
 /// Reads the id and secret of the first profile in the cluster's credentials file.

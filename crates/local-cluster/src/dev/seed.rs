@@ -183,38 +183,49 @@ impl SeedKey {
         };
         self.add_aliases(&mut primary, &key.key_id).await?;
         for region in &self.replicas {
-            let mut replica = client(cluster, region)?;
-            let mut replicas = key
-                .multi_region_configuration
-                .iter()
-                .flat_map(|set| &set.replica_keys);
-            let is_requested = replicas.any(|replica| replica.region == *region);
-            if !is_requested && describe(&mut replica, &key.key_id).await?.is_none() {
-                let request = ReplicateKeyRequest {
-                    key_id: key.key_id.clone(),
-                    replica_region: region.clone(),
-                    policy: self.policy.clone(),
-                    description: self.description.clone(),
-                    tags: self.tags(),
-                    ..Default::default()
-                };
-                primary
-                    .replicate_key(request)
-                    .await
-                    .map_err(|status| rejection(&status))?;
-            }
-            until(&format!("the replica in {region}"), READY_WITHIN, || async {
-                let found = describe(&mut replica.clone(), &key.key_id).await?;
-                anyhow::ensure!(
-                    found.is_some_and(|key| key.key_state != "Creating"),
-                    "it is being created"
-                );
-                Ok(())
-            })
-            .await?;
-            self.add_aliases(&mut replica, &key.key_id).await?;
+            self.add_replica(cluster, &mut primary, &key, region).await?;
         }
         Ok(())
+    }
+
+    /// Replicates the key to `region` if necessary, waits for the replica, and adds its aliases.
+    async fn add_replica(
+        &self,
+        cluster: &Cluster,
+        primary: &mut Kms,
+        key: &KeyMetadata,
+        region: &str,
+    ) -> anyhow::Result<()> {
+        let mut replica = client(cluster, region)?;
+        let mut replicas = key
+            .multi_region_configuration
+            .iter()
+            .flat_map(|set| &set.replica_keys);
+        let is_requested = replicas.any(|replica| replica.region == region);
+        if !is_requested && describe(&mut replica, &key.key_id).await?.is_none() {
+            let request = ReplicateKeyRequest {
+                key_id: key.key_id.clone(),
+                replica_region: region.to_owned(),
+                policy: self.policy.clone(),
+                description: self.description.clone(),
+                tags: self.tags(),
+                ..Default::default()
+            };
+            primary
+                .replicate_key(request)
+                .await
+                .map_err(|status| rejection(&status))?;
+        }
+        until(&format!("the replica in {region}"), READY_WITHIN, || async {
+            let found = describe(&mut replica.clone(), &key.key_id).await?;
+            anyhow::ensure!(
+                found.is_some_and(|key| key.key_state != "Creating"),
+                "it is being created"
+            );
+            Ok(())
+        })
+        .await?;
+        self.add_aliases(&mut replica, &key.key_id).await
     }
 
     /// Creates the key with its chosen id, unless it exists.
