@@ -91,6 +91,7 @@ impl Cluster {
             existing.renew_certificates()?;
             return Ok(existing);
         }
+
         private_folder(folder)?;
         let cluster = Self::of_files(&folder.canonicalize()?, binaries, plan);
         cluster.issue_caller_certificates()?;
@@ -103,6 +104,7 @@ impl Cluster {
         }
         cluster.write_kmsctl_config()?;
         cluster.write_endpoints()?;
+
         // Written last, so that the file's existence implies that all other files exist.
         cluster.save_plan()?;
         Ok(cluster)
@@ -456,6 +458,7 @@ impl Cluster {
     fn issue_listeners(&self, node: &NodeName) -> anyhow::Result<()> {
         let tls = self.node(node).folder.join("tls");
         private_folder(&tls)?;
+
         let cluster = &self.plan.cluster;
         let region = &node.region;
         let id = node.id;
@@ -472,6 +475,7 @@ impl Cluster {
                 replication_dns.as_str(),
             ),
         ];
+
         for (listener, authority, dns) in listeners {
             let subject = Subject {
                 dns,

@@ -30,6 +30,7 @@ impl Cluster {
                  key = \"tls/{name}-key.pem\"\nca = \"{ca}\"\n\n"
             )
         };
+
         let mut text = format!(
             "# Generated for a local cluster. See docs/reference/configuration.md.\ncluster = \"{cluster}\"\n\
              region = \"{region}\"\nnode_id = {id}\nmode = \"{mode}\"\ndata_dir = \"data\"\n\n\
@@ -40,6 +41,7 @@ impl Cluster {
         text += &self.http_listener(node);
         text += &listener("admin", Endpoint::Admin, &self.admin_ca(), false);
         text += &listener("raft", Endpoint::Raft, &self.region_ca(region, "raft"), false);
+
         let of_region: Vec<String> = self
             .nodes_of(region)
             .iter()
@@ -55,6 +57,7 @@ impl Cluster {
         // node fails.
         text.truncate(text.trim_end().len());
         text += &format!("\nregion_endpoints = [{}]\n\n", of_region.join(", "));
+
         text += &format!(
             "[metrics]\nlisten = \"127.0.0.1:{}\"\n\n",
             port(Endpoint::Metrics)

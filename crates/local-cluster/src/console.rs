@@ -27,6 +27,7 @@ impl Cluster {
                 .cloned()
                 .or_else(|| self.http_endpoint(region))
         };
+
         for node in self.nodes() {
             let own = self.address(&node, Endpoint::Http);
             let url = forwarded.get(&node.region).unwrap_or(&own);
@@ -34,10 +35,12 @@ impl Cluster {
             if let Some(folder) = folder {
                 section += &format!("folder = {}\n", serde_json::to_string(folder)?);
             }
+
             section += "\n[console.regions]\n";
             for region in self.regions().iter().filter(|region| **region != node.region) {
                 section += &format!("{region:?} = {:?}\n", url_of(region).unwrap_or_default());
             }
+
             let path = self.node(&node).config();
             let rest = without_tables(&read_text(&path)?, &TABLES);
             write_private(&path, format!("{}\n\n{section}", rest.trim_end()).as_bytes())?;

@@ -87,17 +87,21 @@ impl<W: Write> Demo<'_, W> {
         let regions = self.cluster.regions();
         let survivor = regions.first().context("the cluster has no region")?;
         let primary = regions.get(1).unwrap_or(survivor);
+
         if regions.len() >= 2 {
             self.heading("Form the council, whose majority decides a failover")?;
             self.kmsctl(survivor, &["council", "form"])?;
         }
+
         self.create_key(primary).await?;
         self.heading(&format!("Encrypt in {primary} and decrypt in {survivor}"))?;
         self.encrypt(primary)?;
         self.decrypt(survivor)?;
+
         self.heading("Rotate the key. Older ciphertexts still decrypt")?;
         self.rotate(primary, regions).await?;
         self.decrypt(survivor)?;
+
         if regions.len() >= 2 {
             self.start_application(primary, survivor).await?;
         }
@@ -112,6 +116,7 @@ impl<W: Write> Demo<'_, W> {
             self.show_application().await?;
             self.application = None;
         }
+
         if self.cluster.has_hsms() {
             self.lose_hsm(survivor).await?;
         }
@@ -150,6 +155,7 @@ impl<W: Write> Demo<'_, W> {
                 );
             }
         }
+
         for own in [region, stand_in] {
             let protect = ["accounts", "protect", ACCOUNT];
             self.show_command(own, &protect)?;
@@ -158,6 +164,7 @@ impl<W: Write> Demo<'_, W> {
             })
             .await?;
         }
+
         let created = self.kmsctl(region, &["keys", "create", "--description", "application"])?;
         let key = created["KeyMetadata"]["KeyId"]
             .as_str()
@@ -170,6 +177,7 @@ impl<W: Write> Demo<'_, W> {
             Ok(())
         })
         .await?;
+
         self.application = Some(Application::start(cluster, region, stand_in, key)?);
         self.detail("Its region name, access key and key ARN never change.")?;
         self.detail("The demo sends each call to a working node. In production, HAProxy does that.")?;
@@ -259,6 +267,7 @@ impl<W: Write> Demo<'_, W> {
             self.decrypt(region)?;
         }
         self.detail("Skipping failover: there is no other region. Use three --regions to see it.")?;
+
         self.heading(&format!("Restart {leader}"))?;
         cluster.start(&leader)?;
         cluster.region_ready(region).await?;

@@ -128,9 +128,11 @@ impl DevServer {
                 ..Plan::new("dev", &names, 1, options.port_base)
             },
         )?;
+
         let forwarded = self.forwarder.loopback_urls(&options.regions);
         cluster.enable_console(&forwarded, options.console_folder.as_deref())?;
         kmip::configure(&cluster, self.kmip.address(0))?;
+
         // Each node exits when its pipe closes, even if this process is killed.
         let pipes: anyhow::Result<Vec<ChildStdin>> =
             cluster.nodes().iter().map(|node| start(&cluster, node)).collect();
@@ -141,6 +143,7 @@ impl DevServer {
             result = Box::pin(self.serve(&cluster, &mut pipes)) => result,
         };
         let result = result.map_err(|error| with_node_errors(error, &cluster));
+
         drop(pipes);
         result.and(cluster.stop_all())
     }
@@ -152,6 +155,7 @@ impl DevServer {
             cluster.create_aws_profiles().await
         })
         .await?;
+
         if let Some(key) = &self.options.access_key {
             let home = cluster
                 .nodes()
@@ -162,6 +166,7 @@ impl DevServer {
             key.install(cluster, &home).await?;
             pipes.push(start(cluster, &home)?);
         }
+
         while_nodes_run(cluster, async {
             if let Some(key) = &self.options.access_key {
                 key.wait_until_replicated(cluster).await?;
@@ -169,6 +174,7 @@ impl DevServer {
             self.seed.apply(cluster).await?;
             let kmip_lines = Box::pin(kmip::add_client(cluster, &self.kmip)).await?;
             banner::print(cluster, &self.options, &self.forwarder, &kmip_lines)?;
+
             let substitute = if self.options.any_credentials {
                 self.options.access_key.as_ref()
             } else {

@@ -74,6 +74,7 @@ impl Cluster {
         if self.has_hsms() {
             return Ok(());
         }
+
         let module = require_softhsm()?;
         private_folder(&self.hsm_path(""))?;
         let password = self.hsm_path("password");
@@ -83,6 +84,7 @@ impl Cluster {
             read_or_generate_pin(&password)?,
         ];
         let entry = self.create_tokens(&module, &pins)?;
+
         let nodes = self.hsm_nodes();
         for node in &nodes {
             let path = self.node(node).config();
@@ -92,6 +94,7 @@ impl Cluster {
                 write_private(&path, (config + &entry).as_bytes())?;
             }
         }
+
         let mut prepare = Command::new(&self.binaries().kmsd);
         prepare.args(["hsm", "prepare", "--new", "--config"]);
         prepare.arg(
@@ -115,6 +118,7 @@ impl Cluster {
              gcm_iv = \"caller\"\n",
             quote(self.authority("hsm")?.certificate())
         );
+
         for name in HSMS {
             let settings = create_token(&self.hsm_path(name), name, module, pins)?;
             entry += &format!(
@@ -138,6 +142,7 @@ impl Cluster {
         }
         let nodes = self.hsm_nodes();
         let node = nodes.first().context("the cluster has no node")?;
+
         let mut kms = self.kms(node)?;
         if self.key_store(node).await?.is_none() {
             let request = CreateCustomKeyStoreRequest {
@@ -149,6 +154,7 @@ impl Cluster {
             };
             kms.create_custom_key_store(within(request, CALL_WITHIN)).await?;
         }
+
         let describe = || async {
             self.key_store(node)
                 .await?
@@ -169,6 +175,7 @@ impl Cluster {
             };
             kms.connect_custom_key_store(within(request, CALL_WITHIN)).await?;
         }
+
         let settled = until("the key store to connect", SETTLED_WITHIN, || async {
             let store = describe().await?;
             anyhow::ensure!(store.connection_state != "CONNECTING", "it is still connecting");
@@ -181,6 +188,7 @@ impl Cluster {
             settled.connection_state,
             settled.connection_error_detail()
         );
+
         for name in HSMS {
             self.wait_for_hsm(name, true).await?;
         }

@@ -112,6 +112,7 @@ impl Shape {
             plan.port_base = self.port_base.unwrap_or(plan.port_base);
             return Ok(plan);
         }
+
         let existing = plan.regions.values().map(BTreeSet::len).max();
         let nodes = match self.nodes {
             Some(nodes) => nodes,
@@ -136,6 +137,7 @@ fn main() -> anyhow::Result<()> {
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let binaries = binaries(arguments.binaries)?;
     let state = arguments.state;
+
     match arguments.command {
         Command::Up { shape, no_demo, hsm } => {
             let cluster = prepare(&state, binaries, shape, hsm)?;
@@ -195,6 +197,7 @@ fn prepare(state: &Path, binaries: Binaries, shape: Shape, hsm: bool) -> anyhow:
     if hsm {
         hsm::require_softhsm()?;
     }
+
     let plan = shape.plan(state, &binaries)?;
     let is_new = !Cluster::is_in(state);
     let cluster = Cluster::open_or_create(state, binaries, plan)?;
@@ -202,6 +205,7 @@ fn prepare(state: &Path, binaries: Binaries, shape: Shape, hsm: bool) -> anyhow:
         demo::enable_stand_in(&cluster)?;
         cluster.enable_console(&BTreeMap::new(), None)?;
     }
+
     if hsm && !cluster.has_hsms() {
         print_line("Preparing two SoftHSM tokens")?;
         cluster.add_hsms()?;
@@ -224,12 +228,14 @@ async fn up(cluster: &Cluster, with_demo: bool) -> anyhow::Result<()> {
             cluster.folder().display()
         )
     })?;
+
     cluster.create_aws_profiles().await?;
     if cluster.has_hsms() {
         let store = cluster.connect_key_store().await?;
         print_line(&format!("The key store {store} is connected to both HSMs."))?;
     }
     print_line("All nodes are serving, and the AWS profiles are ready.\n")?;
+
     if with_demo {
         demo::run(cluster, &mut std::io::stdout()).await?;
     }

@@ -76,6 +76,7 @@ impl Plan {
                 differences.push(format!("{what}: requested {requested}, found {found}"));
             }
         };
+
         compare("cluster", self.cluster.clone(), existing.cluster.clone());
         compare(
             "--regions",
@@ -95,6 +96,7 @@ impl Plan {
                 .map_or("the default".to_owned(), |entries| entries.to_string())
         };
         compare("snapshot_every_entries", interval(self), interval(existing));
+
         anyhow::ensure!(differences.is_empty(), "{}", differences.join("; "));
         Ok(())
     }

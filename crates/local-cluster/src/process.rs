@@ -106,6 +106,7 @@ impl NodeFiles {
             anyhow::bail!("{} is already running as process {pid}", self.folder.display());
         }
         self.wait_gone(ENDED_WITHIN)?;
+
         let mut child = command
             .arg("run")
             .arg("--config")
@@ -116,6 +117,7 @@ impl NodeFiles {
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {}", command.get_program().display()))?;
+
         let pid = child.id();
         let pipe = child.stdin.take();
         crate::files::write_public(&self.pid(), pid.to_string().as_bytes())?;

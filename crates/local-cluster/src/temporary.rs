@@ -27,6 +27,7 @@ impl TemporaryFolder {
         let memory = Path::new(MEMORY);
         remove_abandoned(memory);
         remove_abandoned(&std::env::temp_dir());
+
         let wanted = FREE_BYTES_PER_REGION.saturating_mul(regions as u64);
         let has_enough =
             statvfs(memory).is_ok_and(|free| free.f_bavail.saturating_mul(free.f_frsize) >= wanted);
@@ -35,6 +36,7 @@ impl TemporaryFolder {
         } else {
             std::env::temp_dir()
         };
+
         let path = place.join(format!("{PREFIX}{}", std::process::id()));
         crate::files::private_folder(&path)?;
         let lock = File::open(&path)?;

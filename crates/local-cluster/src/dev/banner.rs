@@ -26,6 +26,7 @@ pub(super) fn print(
         Some(key) => (key.id.clone(), key.secret.clone()),
         None => generated_key(cluster)?,
     };
+
     let mut text = format!(
         "Concord KMS, for development only. Account {}.\n\n",
         options.account
@@ -34,6 +35,7 @@ pub(super) fn print(
         text += &format!("  {region:<16} {}\n", url(index, region));
     }
     text += "\n";
+
     for service in SERVICES {
         text += &format!("export AWS_ENDPOINT_URL_{service}={}\n", url(0, first));
     }
@@ -49,6 +51,7 @@ pub(super) fn print(
         cluster.aws_credentials().display(),
         cluster.kmsctl_config().display(),
     );
+
     if options.any_credentials {
         text += "Credentials of another form, such as test and test, work too.\n\n";
     }
@@ -60,6 +63,7 @@ pub(super) fn print(
         ),
         None => "Ready. Press Ctrl-C to stop. All keys are then deleted; --folder keeps them.\n".to_owned(),
     };
+
     warn_if_exposed(options)?;
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;

@@ -32,6 +32,7 @@ impl Forwarder {
         let Some(first) = first else {
             return Ok(Self(listeners));
         };
+
         for index in 0..u16::try_from(options.regions.len())? {
             // Port 0 lets the system choose a port for every region.
             let port = first
@@ -39,6 +40,7 @@ impl Forwarder {
                 .checked_add(if first.port() == 0 { 0 } else { index });
             let port =
                 port.with_context(|| format!("the port of {flag} is too high: each region takes one port"))?;
+
             let is_node_port = port.checked_sub(options.port_base).is_some_and(|offset| {
                 usize::from(offset / 100) < options.regions.len()
                     && (10..=options.last_port_offset()).contains(&(offset % 100))
@@ -47,6 +49,7 @@ impl Forwarder {
                 !is_node_port,
                 "{flag} needs port {port}, which a node uses: choose another port, or another --port-base"
             );
+
             let address = SocketAddr::new(first.ip(), port);
             let listener = TcpListener::bind(address).await;
             listeners.push(Arc::new(

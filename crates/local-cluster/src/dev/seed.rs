@@ -123,6 +123,7 @@ impl SeedKey {
             }
         }
         self.material()?;
+
         anyhow::ensure!(
             self.is_multi_region() || self.replicas.is_empty(),
             "it has replicas, so multi_region cannot be false"
@@ -176,12 +177,14 @@ impl SeedKey {
         if let Some(id) = &self.key_id {
             self.adopt(cluster, id).await?;
         }
+
         let mut primary = client(cluster, &self.region)?;
         let key = match describe(&mut primary, self.name()).await? {
             Some(key) => self.check_matches(key)?,
             None => self.create(&mut primary).await?,
         };
         self.add_aliases(&mut primary, &key.key_id).await?;
+
         for region in &self.replicas {
             self.add_replica(cluster, &mut primary, &key, region).await?;
         }
@@ -216,6 +219,7 @@ impl SeedKey {
                 .await
                 .map_err(|status| rejection(&status))?;
         }
+
         until(&format!("the replica in {region}"), READY_WITHIN, || async {
             let found = describe(&mut replica.clone(), &key.key_id).await?;
             anyhow::ensure!(
