@@ -50,7 +50,8 @@ impl Bucket {
     }
 
     pub(crate) async fn write(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<()> {
-        let (client, path) = (self.clients.current().await?, self.path(name)?);
+        let client = self.clients.current().await?;
+        let path = self.path(name)?;
         if mode == Mode::Create {
             let created = client.put_opts(&path, bytes.clone().into(), PutMode::Create.into());
             match created.await.map_err(cause) {
@@ -83,7 +84,8 @@ impl Bucket {
     }
 
     async fn fetch(&self, name: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes> {
-        let (client, path) = (self.clients.current().await?, self.path(name)?);
+        let client = self.clients.current().await?;
+        let path = self.path(name)?;
         let mut options = GetOptions {
             range: range.map(Into::into),
             ..GetOptions::default()
@@ -105,9 +107,10 @@ impl Bucket {
                 };
                 Some((entry.name.clone(), entry))
             }));
-            match entries.len() < limit {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
+            if entries.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
             }
         };
         self.read_pages(folder, after, limit, collect).await?;
@@ -154,7 +157,8 @@ impl Bucket {
                 return Err(Error::incomplete_listing("repeated a continuation token"));
             }
             page_token = page.page_token.filter(|token| !token.is_empty());
-            if collect(&start, page.result).is_break() || page_token.is_none() {
+            let flow = collect(&start, page.result);
+            if flow.is_break() || page_token.is_none() {
                 return Ok(());
             }
         }
@@ -163,7 +167,8 @@ impl Bucket {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        let (client, path) = (self.clients.current().await?, self.path(name)?);
+        let client = self.clients.current().await?;
+        let path = self.path(name)?;
         client.delete(&path).await.map_err(cause)
     }
 }

@@ -60,7 +60,9 @@ impl Download {
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if let Some(offset) = self.next.filter(|_| self.part.is_empty()) {
+        if self.part.is_empty()
+            && let Some(offset) = self.next
+        {
             let runtime = self.runtime.clone();
             tokio::task::block_in_place(|| runtime.block_on(self.fetch(offset))).map_err(io::Error::other)?;
         }

@@ -60,13 +60,17 @@ impl Folder {
         name: &str,
         work: impl FnOnce(&Path) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (root, path) = (self.root.clone(), self.root.join(name));
-        let checked = move || match root.try_exists()? {
-            true => work(&path),
-            false => Err(Error::new(
-                ErrorKind::Unreachable,
-                format!("the folder {} does not exist; mount or create it", root.display()),
-            )),
+        let root = self.root.clone();
+        let path = self.root.join(name);
+        let checked = move || {
+            if root.try_exists()? {
+                work(&path)
+            } else {
+                Err(Error::new(
+                    ErrorKind::Unreachable,
+                    format!("the folder {} does not exist; mount or create it", root.display()),
+                ))
+            }
         };
         self.threads.run(checked).await
     }
@@ -127,7 +131,8 @@ impl Folder {
 
     pub(crate) async fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
         let read = move |path: &Path| {
-            let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+            let mut file = File::open(path)?;
+            let mut bytes = Vec::new();
             file.seek(SeekFrom::Start(range.start))?;
             file.take(range.end - range.start).read_to_end(&mut bytes)?;
             Ok(Bytes::from(bytes))

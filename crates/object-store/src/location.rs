@@ -59,7 +59,8 @@ impl Location {
             }
             Self::Bucket { bucket, prefix } => {
                 let (prefix, name) = prefix.rsplit_once('/').unwrap_or(("", prefix));
-                let (bucket, prefix) = (bucket.clone(), prefix.to_owned());
+                let bucket = bucket.clone();
+                let prefix = prefix.to_owned();
                 (!name.is_empty()).then(|| (Self::Bucket { bucket, prefix }, name.to_owned()))
             }
         }
@@ -71,10 +72,10 @@ impl FromStr for Location {
 
     fn from_str(text: &str) -> Result<Self> {
         let Some(rest) = text.strip_prefix("s3://") else {
-            return match text.is_empty() || text.contains("://") || text.starts_with("s3:") {
-                true => Err(Error::invalid("expected s3://BUCKET/PREFIX or a path")),
-                false => Ok(Self::Folder(text.into())),
-            };
+            if text.is_empty() || text.contains("://") || text.starts_with("s3:") {
+                return Err(Error::invalid("expected s3://BUCKET/PREFIX or a path"));
+            }
+            return Ok(Self::Folder(text.into()));
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let is_allowed =
@@ -111,9 +112,10 @@ impl<'de> Deserialize<'de> for Location {
 
 /// Joins two parts of a key, either of which may be empty.
 pub(crate) fn join_key(first: &str, second: &str) -> String {
-    match first.is_empty() || second.is_empty() {
-        true => format!("{first}{second}"),
-        false => format!("{first}/{second}"),
+    if first.is_empty() || second.is_empty() {
+        format!("{first}{second}")
+    } else {
+        format!("{first}/{second}")
     }
 }
 
@@ -127,18 +129,20 @@ pub(crate) fn is_segment(segment: &str) -> bool {
 
 /// Checks the name of an object. A valid name cannot leave its location.
 pub(crate) fn check_name(name: &str) -> Result<()> {
-    match name.split('/').all(is_segment) {
-        true => Ok(()),
-        false => Err(Error::invalid(
+    if name.split('/').all(is_segment) {
+        Ok(())
+    } else {
+        Err(Error::invalid(
             "each part of a name must consist of letters, digits and . _ = + -, and must not start with a dot",
-        )),
+        ))
     }
 }
 
 /// Checks the name of a subfolder, which is empty for the location itself.
 pub(crate) fn check_folder(folder: &str) -> Result<()> {
-    match folder.is_empty() {
-        true => Ok(()),
-        false => check_name(folder),
+    if folder.is_empty() {
+        Ok(())
+    } else {
+        check_name(folder)
     }
 }

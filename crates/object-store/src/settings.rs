@@ -140,14 +140,16 @@ impl Settings {
         let by_default = self.endpoint.is_some() || bucket.contains('.');
         let origin = self.endpoint_url().map(|url| url.origin().ascii_serialization());
         let origin = origin.unwrap_or_default();
-        let url = match self.path_style.unwrap_or(by_default) {
-            true => format!("{origin}/{bucket}"),
-            false => origin.replacen("://", &format!("://{bucket}."), 1),
+        let url = if self.path_style.unwrap_or(by_default) {
+            format!("{origin}/{bucket}")
+        } else {
+            origin.replacen("://", &format!("://{bucket}."), 1)
         };
         // The client library panics on a URL that either of these parsers rejects.
-        match Url::parse(&url).is_ok() && url.parse::<http::Uri>().is_ok() {
-            true => Ok(url),
-            false => Err(Error::invalid(format!("{url:?} is not a valid URL"))),
+        if Url::parse(&url).is_ok() && url.parse::<http::Uri>().is_ok() {
+            Ok(url)
+        } else {
+            Err(Error::invalid(format!("{url:?} is not a valid URL")))
         }
     }
 

@@ -204,10 +204,10 @@ impl Store {
                 Backend::Folder(folder) => folder.read(name, 0..bytes_max.saturating_add(1)).await?,
                 Backend::Bucket(bucket) => self.patiently(|| bucket.get(name, bytes_max)).await?,
             };
-            match bytes.len() as u64 > bytes_max {
-                true => Err(Error::too_large(bytes_max)),
-                false => Ok(bytes),
+            if bytes.len() as u64 > bytes_max {
+                return Err(Error::too_large(bytes_max));
             }
+            Ok(bytes)
         };
         reading.await.map_err(self.failed("read", name))
     }

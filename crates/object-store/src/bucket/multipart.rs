@@ -111,11 +111,15 @@ impl Multipart {
 
 impl Drop for Multipart {
     fn drop(&mut self) {
-        let runtime = tokio::runtime::Handle::try_current();
-        let Some(runtime) = runtime.ok().filter(|_| !self.is_complete) else {
+        if self.is_complete {
+            return;
+        }
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
-        let (bucket, path, id) = (self.bucket.clone(), self.path.clone(), self.id.clone());
+        let bucket = self.bucket.clone();
+        let path = self.path.clone();
+        let id = self.id.clone();
         // If this fails too, only a lifecycle rule of the bucket removes the parts.
         runtime.spawn(async move {
             let client = bucket.clients.current().await?;
