@@ -142,6 +142,7 @@ impl Bucket {
         if !start.is_empty() {
             start.push('/');
         }
+
         let mut page_token = None;
         for _ in 0..PAGES_MAX {
             let options = PaginatedListOptions {
@@ -153,6 +154,7 @@ impl Bucket {
             };
             let prefix = Some(start.as_str()).filter(|start| !start.is_empty());
             let page = client.list_paginated(prefix, options).await.map_err(cause)?;
+
             if page_token.is_some() && page.page_token == page_token {
                 return Err(Error::incomplete_listing("repeated a continuation token"));
             }
@@ -162,6 +164,7 @@ impl Bucket {
                 return Ok(());
             }
         }
+
         let message = format!("the listing has more than {PAGES_MAX} pages");
         Err(Error::new(ErrorKind::TooLarge, message))
     }

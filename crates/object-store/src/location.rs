@@ -77,6 +77,7 @@ impl FromStr for Location {
             }
             return Ok(Self::Folder(text.into()));
         };
+
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let is_allowed =
             |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-".contains(&byte);
@@ -85,6 +86,7 @@ impl FromStr for Location {
                 "a bucket's name must have 3 to 63 characters (a-z, 0-9, dot, hyphen)",
             ));
         }
+
         let prefix = prefix.strip_suffix('/').unwrap_or(prefix);
         check_folder(prefix)?;
         Ok(Self::Bucket {

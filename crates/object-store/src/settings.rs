@@ -90,6 +90,7 @@ impl Settings {
         if !(1..=600).contains(&self.timeout_s) {
             return problem("object_store.timeout_s", "must be between 1 and 600");
         }
+
         let Some(endpoint) = self.endpoint_url() else {
             return problem(
                 "object_store.endpoint",
@@ -104,6 +105,7 @@ impl Settings {
                  object_store.plain_beyond_loopback is true",
             );
         }
+
         if is_plain && self.ca.is_some() {
             return problem("object_store.ca", "has no effect with an http:// endpoint");
         }

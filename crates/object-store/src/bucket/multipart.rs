@@ -117,6 +117,7 @@ impl Drop for Multipart {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else {
             return;
         };
+
         let bucket = self.bucket.clone();
         let path = self.path.clone();
         let id = self.id.clone();

@@ -75,11 +75,13 @@ impl Transport {
             .query()
             .is_some_and(|query| query.contains("list-type="));
         let is_post = request.method() == http::Method::POST;
+
         let response = self
             .client
             .send(request, deadline)
             .await
             .map_err(|error| self.describe(&error))?;
+
         let status = response.head.status;
         let failure = |body: &[u8]| {
             let mut body = String::from_utf8_lossy(body).into_owned();
@@ -95,6 +97,7 @@ impl Transport {
                 Err(_) => Error::from_response(status.as_u16(), ""),
             });
         }
+
         let (head, body) = match response
             .read(usize::try_from(bytes_max).unwrap_or(usize::MAX))
             .await
@@ -107,6 +110,7 @@ impl Transport {
         if is_post && !element(&String::from_utf8_lossy(&body), "Code").is_empty() {
             return Err(failure(&body));
         }
+
         if is_listing {
             let listing = String::from_utf8_lossy(&body);
             check_listing(&listing)?;
