@@ -124,7 +124,8 @@ impl TryFrom<Table> for SealConfig {
             Some(Value::Boolean(allow)) => allow,
             Some(_) => return Err(invalid("seal.allow_new_secrets", "it must be true or false")),
         };
-        let (mut entries, mut unnamed) = (BTreeMap::new(), Table::new());
+        let mut entries = BTreeMap::new();
+        let mut unnamed = Table::new();
         for (key, value) in section {
             match value {
                 Value::Table(table) if key != "environment" => {
@@ -138,7 +139,8 @@ impl TryFrom<Table> for SealConfig {
         if !unnamed.is_empty() {
             let settings = Settings::parse(unnamed).map_err(|error| invalid("seal", error))?;
             let name = SealName::from(settings.provider());
-            if entries.insert(name.clone(), settings).is_some() {
+            let previous = entries.insert(name.clone(), settings);
+            if previous.is_some() {
                 let problem = "the seal in [seal] has this name already";
                 return Err(invalid(&format!("seal.{name}"), problem));
             }

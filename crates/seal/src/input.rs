@@ -36,7 +36,8 @@ pub fn read_shares(paths: &[PathBuf]) -> Result<Vec<Share>> {
 
 /// Collects shares until they reach their threshold. A faulty share is reported and requested again.
 fn prompt_for_shares(mut prompt: impl FnMut(&str) -> Result<Zeroizing<String>>) -> Result<Vec<Share>> {
-    let (mut shares, mut notice) = (Vec::<Share>::new(), String::new());
+    let mut shares = Vec::<Share>::new();
+    let mut notice = String::new();
     loop {
         let progress = match shares.first() {
             Some(first) => format!("{} of {} entered; ", shares.len(), first.threshold()),
@@ -146,9 +147,10 @@ pub fn write_shares(shares: &[Share], folder: &Path, cluster: &str, region: &str
 }
 
 fn read_file(what: &'static str, path: &Path) -> Result<Zeroizing<String>> {
-    let bytes = match path == Path::new("-") {
-        true => secret_file::read_secret(io::stdin().lock()),
-        false => File::open(path).and_then(secret_file::read_secret),
+    let bytes = if path == Path::new("-") {
+        secret_file::read_secret(io::stdin().lock())
+    } else {
+        File::open(path).and_then(secret_file::read_secret)
     };
     // A secret that was passed in place of its file must not be printed.
     let is_secret = Share::parse_all(&path.to_string_lossy()).is_ok();

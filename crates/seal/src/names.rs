@@ -34,12 +34,13 @@ impl TryFrom<String> for SealName {
     fn try_from(name: String) -> Result<Self> {
         let is_allowed =
             |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
-        match (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
-            true => Ok(Self(name)),
-            false => Err(SealError::Invalid(format!(
+        if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+            Ok(Self(name))
+        } else {
+            Err(SealError::Invalid(format!(
                 "the seal name \"{}\" must be 1 to {NAME_BYTES_MAX} characters of a-z, 0-9, hyphen and underscore",
                 printable(&name)
-            ))),
+            )))
         }
     }
 }

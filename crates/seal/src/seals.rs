@@ -198,10 +198,10 @@ impl Seals {
                 place.cluster
             )));
         }
-        match seal.development && !place.development {
-            true => Err(SealError::Development(seal.to_string())),
-            false => Ok(()),
+        if seal.development && !place.development {
+            return Err(SealError::Development(seal.to_string()));
         }
+        Ok(())
     }
 
     /// Returns an untested seal of this node.
@@ -275,7 +275,8 @@ impl Seals {
                 "a file seal cannot be stored in the seal file".to_owned(),
             ));
         }
-        let (path, bytes) = (self.path(), seal::encode(&after));
+        let path = self.path();
+        let bytes = seal::encode(&after);
         // This enforces the limits, so that the node never writes a file that it cannot read.
         seal::decode(&bytes).map_err(SealError::Invalid)?;
         files::create_folder(folder_of(&path))

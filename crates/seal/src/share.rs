@@ -224,8 +224,8 @@ pub fn combine(shares: &[Share]) -> Result<RootKey> {
         .map(Zeroizing::new);
     let key = key.and_then(|key| SecretKey256::copy_of(&key));
     let root = RootKey::from_parts(set.root_key, key.ok_or(ShareError::Altered)?);
-    match key_check(&root, set.id)? == set.key_check {
-        true => Ok(root),
-        false => Err(ShareError::Altered.into()),
+    if key_check(&root, set.id)? != set.key_check {
+        return Err(ShareError::Altered.into());
     }
+    Ok(root)
 }

@@ -116,9 +116,10 @@ fn rewrite(path: &Path, contents: &SecretBytes) -> io::Result<()> {
         return Err(ErrorKind::ReadOnlyFilesystem.into());
     }
     let target = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    match contents.is_empty() {
-        true => files::erase(&target),
-        false => files::replace(&target, contents.expose()),
+    if contents.is_empty() {
+        files::erase(&target)
+    } else {
+        files::replace(&target, contents.expose())
     }
 }
 

@@ -92,8 +92,10 @@ pub(crate) async fn open(
 /// Derives the key that wraps root key `id`. It has that id, so that it uses the envelope of root keys.
 async fn wrapping_key(copy: &PassphraseCopy, id: RootKeyId, passphrase: &Passphrase) -> Result<RootKey> {
     let turn = DERIVATIONS.acquire().await;
-    let (passphrase, salt, memory_kib, passes) =
-        (passphrase.clone(), copy.salt, copy.memory_kib, copy.passes);
+    let passphrase = passphrase.clone();
+    let salt = copy.salt;
+    let memory_kib = copy.memory_kib;
+    let passes = copy.passes;
     let key = outcome_of(tokio::task::spawn_blocking(move || {
         let _turn = turn;
         argon2id(passphrase.expose().as_bytes(), &salt, memory_kib, passes)

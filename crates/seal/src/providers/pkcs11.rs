@@ -192,10 +192,13 @@ impl Hsm {
                 let digest = self.digest_of(&pin).await?;
                 let written = files::create_folder(folder_of(&self.record))
                     .and_then(|()| files::replace(&self.record, digest.as_bytes()));
-                *unwritten = written.err().map(|error| {
-                    tracing::warn!(file = %self.record.display(), %error, "cannot record the rejected PIN");
-                    digest
-                });
+                *unwritten = match written {
+                    Ok(()) => None,
+                    Err(error) => {
+                        tracing::warn!(file = %self.record.display(), %error, "cannot record the rejected PIN");
+                        Some(digest)
+                    }
+                };
                 Err(rejection())
             }
             Err(error) => Err(failed(error)),
@@ -205,10 +208,8 @@ impl Hsm {
     /// Identifies a PIN for this token. The times of the PIN file would not do, because systemd and
     /// Kubernetes write it again at every start.
     async fn digest_of(&self, pin: &Zeroizing<String>) -> Result<String> {
-        let (pin, salt) = (
-            pin.clone(),
-            format!("concord.kms/rejected-pin/v1/{}", self.settings.token_label),
-        );
+        let pin = pin.clone();
+        let salt = format!("concord.kms/rejected-pin/v1/{}", self.settings.token_label);
         let derive = move || argon2id(pin.as_bytes(), salt.as_bytes(), DIGEST_MEMORY_KIB, DIGEST_PASSES);
         let derived = outcome_of(tokio::task::spawn_blocking(derive)).await?;
         Ok(base16ct::lower::encode_string(&derived.expose()[..4]))

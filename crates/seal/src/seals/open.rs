@@ -148,18 +148,21 @@ impl Seals {
     /// Like [`Seals::open_automatic`], with `seals` in place of those in the seal file.
     pub async fn open_automatic_among(&self, seals: &[Seal], wanted: Option<RootKeyId>) -> Opened {
         let mut opened = self.open_files(wanted);
-        let (mut missing, mut attempts) = (BTreeSet::new(), JoinSet::new());
+        let mut missing = BTreeSet::new();
+        let mut attempts = JoinSet::new();
         for seal in seals {
             let is_wanted = wanted.is_none_or(|id| id == seal.root_key) && !opened.has(seal.root_key);
             if is_wanted && matches!(seal.provider(), Provider::Pkcs11 | Provider::Kms) {
                 missing.insert(seal.root_key);
-                let (seals, seal) = (self.clone(), seal.clone());
+                let seals = self.clone();
+                let seal = seal.clone();
                 attempts.spawn(async move { (seals.open(&seal, None).await, seal) });
             }
         }
-        while !missing.is_empty()
-            && let Some(attempt) = attempts.join_next().await
-        {
+        while !missing.is_empty() {
+            let Some(attempt) = attempts.join_next().await else {
+                break;
+            };
             let Ok((outcome, seal)) = attempt else { continue };
             if outcome.is_ok() {
                 missing.remove(&seal.root_key);
@@ -172,7 +175,8 @@ impl Seals {
 
     /// Returns the `file` seals, and the configured files that hold no usable key. It needs no seal file.
     pub fn file_seals(&self) -> (Vec<Seal>, Vec<Failure>) {
-        let (mut seals, mut failures) = (Vec::new(), Vec::new());
+        let mut seals = Vec::new();
+        let mut failures = Vec::new();
         for (name, path) in self.config().files() {
             let describe =
                 |keys: Vec<RootKey>| keys.iter().map(|root| self.file_seal(name, path, root)).collect();

@@ -29,11 +29,10 @@ fn every_sufficient_subset_recovers_the_key() {
         for subset in 1_u32..1 << count {
             let chosen = (0..).zip(&all).filter(|(index, _)| subset & (1 << index) != 0);
             let chosen: Vec<&str> = chosen.map(|(_, text)| text.as_str()).collect();
-            match chosen.len() >= threshold as usize {
-                true => assert!(key_of(&recover(&chosen).unwrap()).ct_eq(key_of(&root))),
-                false => assert!(
-                    matches!(fault(&chosen), ShareError::TooFew { given, .. } if given == chosen.len())
-                ),
+            if chosen.len() >= threshold as usize {
+                assert!(key_of(&recover(&chosen).unwrap()).ct_eq(key_of(&root)));
+            } else {
+                assert!(matches!(fault(&chosen), ShareError::TooFew { given, .. } if given == chosen.len()));
             }
         }
     }
