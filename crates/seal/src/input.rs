@@ -49,34 +49,15 @@ fn prompt_for_shares(mut prompt: impl FnMut(&str) -> Result<Zeroizing<String>>) 
         if lines.iter().all(|line| line.trim().is_empty()) {
             return Ok(complete_set(&shares).map(|_| shares)?);
         }
-        let entered = loop {
-            let parts: Vec<&str> = lines.iter().map(|line| line.as_str()).collect();
-            let parsed = Share::parse_all(&Zeroizing::new(parts.concat()));
-            let question = match &parsed {
-                Err(SealError::Share(ShareError::Incomplete { missing, .. })) => {
-                    format!(
-                        "  {} more (an empty line starts again): ",
-                        kms_text::count(missing, "character")
-                    )
-                }
-                // The notes of a pasted share file precede the share.
-                Err(SealError::Share(ShareError::NotAShare))
-                    if parts.iter().all(|line| line.starts_with('#')) =>
-                {
-                    String::new()
-                }
-                _ => break parsed,
-            };
-            match prompt(&question)? {
-                line if line.trim().is_empty() || lines.len() == LINES_MAX => break parsed,
-                line => lines.push(line),
-            }
-        };
+        let entered = prompt_for_rest(&mut lines, &mut prompt)?;
         let accepted = shares.len();
-        let checked = entered.and_then(|entered| {
-            shares.extend(entered);
-            Ok(complete_set(&shares)?)
-        });
+        let checked = match entered {
+            Ok(entered) => {
+                shares.extend(entered);
+                complete_set(&shares).map_err(SealError::from)
+            }
+            Err(error) => Err(error),
+        };
         notice = match checked {
             Ok(_) => return Ok(shares),
             Err(SealError::Share(ShareError::TooFew { .. })) => String::new(),
@@ -85,6 +66,38 @@ fn prompt_for_shares(mut prompt: impl FnMut(&str) -> Result<Zeroizing<String>>) 
                 format!("Not accepted: {error}.\n")
             }
         };
+    }
+}
+
+/// Adds to `lines` while they hold only the start of a share. The outer error is a failure of the prompt, and
+/// the inner one a fault in what was entered.
+fn prompt_for_rest(
+    lines: &mut Vec<Zeroizing<String>>,
+    prompt: &mut impl FnMut(&str) -> Result<Zeroizing<String>>,
+) -> Result<Result<Vec<Share>>> {
+    loop {
+        let parts: Vec<&str> = lines.iter().map(|line| line.as_str()).collect();
+        let parsed = Share::parse_all(&Zeroizing::new(parts.concat()));
+        let question = match &parsed {
+            Err(SealError::Share(ShareError::Incomplete { missing, .. })) => {
+                format!(
+                    "  {} more (an empty line starts again): ",
+                    kms_text::count(missing, "character")
+                )
+            }
+            // The notes of a pasted share file precede the share.
+            Err(SealError::Share(ShareError::NotAShare))
+                if parts.iter().all(|line| line.starts_with('#')) =>
+            {
+                String::new()
+            }
+            _ => return Ok(parsed),
+        };
+        let line = prompt(&question)?;
+        if line.trim().is_empty() || lines.len() == LINES_MAX {
+            return Ok(parsed);
+        }
+        lines.push(line);
     }
 }
 
