@@ -124,6 +124,7 @@ impl TryFrom<Table> for SealConfig {
             Some(Value::Boolean(allow)) => allow,
             Some(_) => return Err(invalid("seal.allow_new_secrets", "it must be true or false")),
         };
+
         let mut entries = BTreeMap::new();
         let mut unnamed = Table::new();
         for (key, value) in section {
@@ -136,6 +137,7 @@ impl TryFrom<Table> for SealConfig {
                 value => drop(unnamed.insert(key, value)),
             }
         }
+
         if !unnamed.is_empty() {
             let settings = Settings::parse(unnamed).map_err(|error| invalid("seal", error))?;
             let name = SealName::from(settings.provider());
@@ -145,6 +147,7 @@ impl TryFrom<Table> for SealConfig {
                 return Err(invalid(&format!("seal.{name}"), problem));
             }
         }
+
         if entries.len() > ENTRIES_MAX {
             return Err(invalid(
                 "seal",

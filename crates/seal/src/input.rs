@@ -50,6 +50,7 @@ fn prompt_for_shares(mut prompt: impl FnMut(&str) -> Result<Zeroizing<String>>) 
             return Ok(complete_set(&shares).map(|_| shares)?);
         }
         let entered = prompt_for_rest(&mut lines, &mut prompt)?;
+
         let accepted = shares.len();
         let checked = match entered {
             Ok(entered) => {
@@ -93,6 +94,7 @@ fn prompt_for_rest(
             }
             _ => return Ok(parsed),
         };
+
         let line = prompt(&question)?;
         if line.trim().is_empty() || lines.len() == LINES_MAX {
             return Ok(parsed);

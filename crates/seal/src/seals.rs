@@ -270,6 +270,7 @@ impl Seals {
         if after == before {
             return Ok(());
         }
+
         if after.iter().any(|seal| seal.provider() == Provider::File) {
             return Err(SealError::Invalid(
                 "a file seal cannot be stored in the seal file".to_owned(),
@@ -279,6 +280,7 @@ impl Seals {
         let bytes = seal::encode(&after);
         // This enforces the limits, so that the node never writes a file that it cannot read.
         seal::decode(&bytes).map_err(SealError::Invalid)?;
+
         files::create_folder(folder_of(&path))
             .and_then(|()| files::replace(&path, &bytes))
             .map_err(SealError::io(WHAT, &path))

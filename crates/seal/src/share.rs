@@ -213,6 +213,7 @@ pub(crate) fn complete_set(shares: &[Share]) -> Result<ShareSet, ShareError> {
 /// [`crate::SealError::Share`] with the first fault.
 pub fn combine(shares: &[Share]) -> Result<RootKey> {
     let set = complete_set(shares)?;
+
     let to_point = |share: &Share| {
         let bytes = Zeroizing::new([&[share.number][..], share.value.expose()].concat());
         blahaj::Share::try_from(bytes.as_slice()).ok()
@@ -224,6 +225,7 @@ pub fn combine(shares: &[Share]) -> Result<RootKey> {
         .map(Zeroizing::new);
     let key = key.and_then(|key| SecretKey256::copy_of(&key));
     let root = RootKey::from_parts(set.root_key, key.ok_or(ShareError::Altered)?);
+
     if key_check(&root, set.id)? != set.key_check {
         return Err(ShareError::Altered.into());
     }

@@ -159,6 +159,7 @@ impl Hsm {
         let turn = tokio::time::timeout(TURN_TIMEOUT, self.logins.lock()).await;
         let mut unwritten =
             turn.map_err(|_| SealError::Busy("timed out behind an earlier login".to_owned()))?;
+
         let pin = read_pin(&self.settings.pin_file)?;
         let rejection = || SealError::PinRejected {
             pin_file: self.settings.pin_file.clone(),
@@ -175,6 +176,7 @@ impl Hsm {
         {
             return Err(rejection());
         }
+
         let member = MemberConfig {
             name: self.name.to_string(),
             module: self.settings.module.clone(),

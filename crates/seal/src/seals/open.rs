@@ -148,6 +148,7 @@ impl Seals {
     /// Like [`Seals::open_automatic`], with `seals` in place of those in the seal file.
     pub async fn open_automatic_among(&self, seals: &[Seal], wanted: Option<RootKeyId>) -> Opened {
         let mut opened = self.open_files(wanted);
+
         let mut missing = BTreeSet::new();
         let mut attempts = JoinSet::new();
         for seal in seals {
@@ -159,6 +160,7 @@ impl Seals {
                 attempts.spawn(async move { (seals.open(&seal, None).await, seal) });
             }
         }
+
         while !missing.is_empty() {
             let Some(attempt) = attempts.join_next().await else {
                 break;
@@ -169,6 +171,7 @@ impl Seals {
             }
             opened.add(seal.provider(), &seal.name, outcome);
         }
+
         opened.failures.sort_by(|a, b| a.seal.cmp(&b.seal));
         opened
     }

@@ -131,6 +131,8 @@ fn parse(text: &[u8]) -> Result<Option<Share>, ShareError> {
         number,
         missing: BODY_CHARACTERS.saturating_sub(characters.len()),
     })?;
+
+    // Each character holds five bits of the body, the most significant first.
     let mut body = Zeroizing::new([0_u8; BODY_BYTES]);
     for (index, character) in characters.iter().enumerate() {
         let digit = (0_u8..).zip(ALPHABET).find(|(_, known)| *known == character);
@@ -139,6 +141,7 @@ fn parse(text: &[u8]) -> Result<Option<Share>, ShareError> {
             body[bit / 8] |= ((digit >> shift) & 1) << (7 - bit % 8);
         }
     }
+
     let (covered, given) = body.split_at(BODY_BYTES - CHECKSUM_BYTES);
     if checksum(number, covered) != given {
         return Err(ShareError::Checksum(number));
