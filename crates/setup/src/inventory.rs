@@ -87,7 +87,9 @@ impl Topology {
         let mut admin_names = vec![node.host.clone()];
         let mut client_names = admin_names.clone();
         if let Some((section, pod)) = self.kubernetes.get(region).zip(node.pod.as_ref()) {
-            admin_names.extend(pod.forwarded_base.map(|_| "localhost".to_owned()));
+            if pod.forwarded_base.is_some() {
+                admin_names.push("localhost".to_owned());
+            }
             client_names = [admin_names.clone(), section.client_names(&pod.release)].concat();
         }
         for host in self.shared_hosts_of(region) {

@@ -37,9 +37,10 @@ impl RegionRecord {
     /// If the file exists but is unreadable or malformed.
     pub fn read(out: &Path, region: &str) -> anyhow::Result<Self> {
         let path = Self::path(out, region);
-        match path.try_exists()? {
-            true => read_toml(&path),
-            false => Ok(Self::default()),
+        if path.try_exists()? {
+            read_toml(&path)
+        } else {
+            Ok(Self::default())
         }
     }
 

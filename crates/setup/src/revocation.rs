@@ -105,7 +105,9 @@ impl<'a> Revocation<'a> {
     /// If a list cannot be read.
     pub fn lists_for(&self, node: &Node, withheld: &[String]) -> anyhow::Result<Vec<Vec<u8>>> {
         let topology = self.signer.topology;
-        (topology.node_profiles(node).iter())
+        topology
+            .node_profiles(node)
+            .iter()
             .flat_map(|profile| topology.trusted_by(profile))
             .filter(|name| {
                 name.rsplit_once('-')

@@ -126,10 +126,8 @@ impl Signer<'_> {
         let is_anothers = |other: &Certificate| {
             other.key == key && other.uri.rsplit('/').next() != profile.uri.rsplit('/').next()
         };
-        if let Some(other) = crate::revocation::known_certificates(self, out)?
-            .into_iter()
-            .find(is_anothers)
-        {
+        let known = crate::revocation::known_certificates(self, out)?;
+        if let Some(other) = known.into_iter().find(is_anothers) {
             anyhow::bail!("the key in {} already belongs to {}", file.display(), other.uri);
         }
         let files = profile.files(out);

@@ -52,7 +52,8 @@ impl RevocationList {
 
     /// Adds the entries of a list without verifying its signature, and returns whether any was new.
     pub(crate) fn merge(&mut self, der: &[u8]) -> anyhow::Result<bool> {
-        let ((_, parsed), before) = (CertificateRevocationList::from_der(der)?, self.revoked.len());
+        let (_, parsed) = CertificateRevocationList::from_der(der)?;
+        let before = self.revoked.len();
         let number = parsed.crl_number().and_then(|number| u64::try_from(number).ok());
         self.number = self.number.max(number.unwrap_or(0));
         for entry in parsed.iter_revoked_certificates() {

@@ -69,7 +69,9 @@ pub(super) fn checked_servers(
     if servers.iter().any(|server| server.probes_offset != offset) {
         return Ok(lines(servers.iter().map(|server| &server.tracking)));
     }
-    let reports: Vec<String> = (topology.stand_ins_of(region).iter())
+    let reports: Vec<String> = topology
+        .stand_ins_of(region)
+        .iter()
         .map(|partner| {
             format!("{partner}=%[nbsrv({endpoint}-{region}-lost-at-{partner}),mul(check.has_started)]")
         })

@@ -120,8 +120,9 @@ impl Topology {
             for port in [endpoint.port()].into_iter().chain(grpc_port).chain(kmip_port) {
                 ensure!(port > 0, "the ports in endpoints.{region} must not be 0");
                 let address = host_and_port(&endpoint.host(), port);
+                let is_new = addresses.insert(address.clone());
                 ensure!(
-                    addresses.insert(address.clone()),
+                    is_new,
                     "{address} is used twice. Give endpoints.{region} another host, port, grpc_port or kmip_port"
                 );
             }

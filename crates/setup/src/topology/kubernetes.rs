@@ -147,7 +147,8 @@ impl Kubernetes {
 
 impl Topology {
     pub(super) fn validate_kubernetes(&self) -> anyhow::Result<()> {
-        let (mut releases, mut forwarded) = (BTreeMap::new(), Vec::<(u16, &String)>::new());
+        let mut releases = BTreeMap::new();
+        let mut forwarded = Vec::<(u16, &String)>::new();
         for (region, section) in &self.kubernetes {
             ensure!(
                 self.regions.contains_key(region),
@@ -158,16 +159,17 @@ impl Topology {
             validated.with_context(|| format!("in kubernetes.{region}"))?;
             // With equal names, kubectl would act on another region if it had the wrong context.
             let release = self.release_of(region)?;
-            if let Some(other) = releases.insert((&section.namespace, release.clone()), region) {
+            let previous = releases.insert((&section.namespace, release.clone()), region);
+            if let Some(other) = previous {
                 anyhow::bail!("{other} and {region} both use the release name {release}. Give each its own");
             }
             let Some(port) = section.port_forward else {
                 continue;
             };
-            if let Some((_, other)) = forwarded
+            let overlapping = forwarded
                 .iter()
-                .find(|(other, _)| other.abs_diff(port) < FORWARDED_PORTS)
-            {
+                .find(|(other, _)| other.abs_diff(port) < FORWARDED_PORTS);
+            if let Some((_, other)) = overlapping {
                 anyhow::bail!(
                     "port_forward of {other} and {region} must be at least {FORWARDED_PORTS} apart"
                 );

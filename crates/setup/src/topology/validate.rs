@@ -106,10 +106,13 @@ impl Topology {
                     .to_owned(),
             );
         }
-        let with_file = self.sites().filter(|region| self.seal_section(region).is_none());
-        warnings.extend(with_file.filter(|_| !self.region_seal.is_empty()).map(|region| {
-            format!("unlike other regions, {region} keeps its root key in a plain file. Add [region_seal.{region}].")
-        }));
+        if !self.region_seal.is_empty() {
+            for region in self.sites().filter(|region| self.seal_section(region).is_none()) {
+                warnings.push(format!(
+                    "unlike other regions, {region} keeps its root key in a plain file. Add [region_seal.{region}]."
+                ));
+            }
+        }
         if self.regions.len() == 2 {
             warnings.push(
                 "two regions have no majority once one is lost, so failover needs --break-glass. Add a third \

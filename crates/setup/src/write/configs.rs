@@ -53,7 +53,8 @@ impl Writer<'_> {
         let mut is_unedited = !exists;
         if let (Some(mut existing), Some(mut previous)) = (existing.clone(), previous.clone()) {
             let default = previous.remove(DEFAULT_CONTEXT);
-            if let Some(chosen) = existing.remove(DEFAULT_CONTEXT)
+            let chosen = existing.remove(DEFAULT_CONTEXT);
+            if let Some(chosen) = chosen
                 && Some(&chosen) != default.as_ref()
                 && chosen
                     .as_str()

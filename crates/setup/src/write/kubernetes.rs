@@ -72,10 +72,8 @@ impl Writer<'_> {
             self.bootstrap_secret(&release)?;
         }
         if section.port_forward.is_some() {
-            let (path, script) = (
-                release.folder.join("port-forward"),
-                port_forward_script(&release)?,
-            );
+            let path = release.folder.join("port-forward");
+            let script = port_forward_script(&release)?;
             self.write_if_changed_with(&path, &script, write_executable)?;
         }
         self.write_if_changed(&release.folder.join("values.yaml"), &self.values(&release)?)
@@ -123,9 +121,14 @@ impl Writer<'_> {
     }
 
     fn values(&self, release: &Release<'_>) -> anyhow::Result<String> {
-        let (topology, region) = (self.topology, release.region);
+        let topology = self.topology;
+        let region = release.region;
         let ids: Vec<u64> = release.nodes.iter().map(|node| node.id).collect();
-        let account = Some(topology.account.as_str()).filter(|_| topology.home_region() == region);
+        let account = if topology.home_region() == region {
+            topology.account.as_str()
+        } else {
+            ""
+        };
         let mut config = topology.shared_sections(region)?;
         config.insert("console".to_owned(), self.console(release)?.into());
         if topology.kmip {
@@ -150,7 +153,7 @@ impl Writer<'_> {
                 "certificatesIssuedFor",
                 json!(format!("{}/{}", release.section.namespace, release.name)),
             ),
-            ("bootstrap", json!({ "account": account.unwrap_or_default() })),
+            ("bootstrap", json!({ "account": account })),
         ] {
             writeln!(text, "{key}: {value}")?;
         }
