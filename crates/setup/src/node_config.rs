@@ -20,13 +20,6 @@ pub(crate) fn node_config(topology: &Topology, node: &Node, with_crl: &[&str]) -
 }
 
 fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
-    // `kmsd` accepts only loopback addresses in development mode.
-    let any = match node.host.parse::<Ipv6Addr>() {
-        Ok(_) if topology.is_development() => "[::1]",
-        Ok(_) => "[::]",
-        Err(_) if topology.is_development() => "127.0.0.1",
-        Err(_) => "0.0.0.0",
-    };
     let seal = match topology.seal_section(&node.region) {
         Some(section) => toml::to_string(&BTreeMap::from([("seal", section)]))?,
         None => "[seal]\nprovider = \"file\"\npath = \"root.key\"\n".to_owned(),
@@ -39,6 +32,21 @@ fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::
         topology.mode,
         toml::Value::from(topology.data_dir.as_str())
     );
+    text += &listener_sections(topology, node, with_crl);
+    text += &console_section(topology, node)?;
+    text += &storage_sections(topology)?;
+    Ok(text)
+}
+
+fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> String {
+    // `kmsd` accepts only loopback addresses in development mode.
+    let any = match node.host.parse::<Ipv6Addr>() {
+        Ok(_) if topology.is_development() => "[::1]",
+        Ok(_) => "[::]",
+        Err(_) if topology.is_development() => "127.0.0.1",
+        Err(_) => "0.0.0.0",
+    };
+    let mut text = String::new();
     for (name, listener) in [
         ("client", Listener::Client),
         ("admin", Listener::Admin),
@@ -71,7 +79,12 @@ fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::
     if topology.serves_shared_host(&node.region) {
         text += &format!("\n[probes]\nlisten = \"{any}:{}\"\n", node.port(Listener::Probes));
     }
-    text += &console_section(topology, node)?;
+    text
+}
+
+/// Returns the sections for backups, the object store and the audit trail.
+fn storage_sections(topology: &Topology) -> anyhow::Result<String> {
+    let mut text = String::new();
     match &topology.backup {
         Some(backup) => text += &format!("\n[backup]\n{}", toml::to_string(backup)?),
         None => {

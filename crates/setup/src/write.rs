@@ -229,26 +229,9 @@ impl Writer<'_> {
         let mut with_crl = Vec::new();
         for profile in self.topology.node_profiles(node) {
             self.issue(&profile)?;
-            let mut trusted = String::new();
-            for authority in self.topology.trusted_by(&profile) {
-                trusted += &read_text(self.authority(&authority)?.certificate())?;
-            }
-            self.write_if_changed(&tls.join(format!("{}-ca.pem", profile.kind)), &trusted)?;
-            let mut lists = String::new();
-            for authority in self.topology.trusted_by(&profile) {
-                let list = RevocationList::path(&self.paths.authorities, &authority);
-                if list.exists() {
-                    lists += &read_text(&list)?;
-                }
-            }
-            let crl = tls.join(format!("{}-crl.pem", profile.kind));
-            if !lists.is_empty() {
-                self.write_if_changed(&crl, &lists)?;
-            } else if profile.kind == "replication" {
-                // The list's region has left the topology, and nodes reject a list without its CA.
-                remove_if_present(&crl)?;
-            }
-            if crl.exists() {
+            self.write_trusted_authorities(&profile, &tls)?;
+            let has_crl = self.write_revocation_lists(&profile, &tls)?;
+            if has_crl {
                 with_crl.push(profile.kind);
             }
         }
@@ -260,6 +243,34 @@ impl Writer<'_> {
                 &node_config(self.topology, node, &with_crl)?,
             ),
         }
+    }
+
+    /// Writes the certificates of the CAs that a listener trusts.
+    fn write_trusted_authorities(&mut self, profile: &Profile, tls: &Path) -> anyhow::Result<()> {
+        let mut trusted = String::new();
+        for authority in self.topology.trusted_by(profile) {
+            trusted += &read_text(self.authority(&authority)?.certificate())?;
+        }
+        self.write_if_changed(&tls.join(format!("{}-ca.pem", profile.kind)), &trusted)
+    }
+
+    /// Writes the revocation lists of the CAs that a listener trusts, and returns whether it has such a file.
+    fn write_revocation_lists(&mut self, profile: &Profile, tls: &Path) -> anyhow::Result<bool> {
+        let mut lists = String::new();
+        for authority in self.topology.trusted_by(profile) {
+            let list = RevocationList::path(&self.paths.authorities, &authority);
+            if list.exists() {
+                lists += &read_text(&list)?;
+            }
+        }
+        let crl = tls.join(format!("{}-crl.pem", profile.kind));
+        if !lists.is_empty() {
+            self.write_if_changed(&crl, &lists)?;
+        } else if profile.kind == "replication" {
+            // The list's region has left the topology, and nodes reject a list without its CA.
+            remove_if_present(&crl)?;
+        }
+        Ok(crl.exists())
     }
 
     /// Issues a certificate, unless the existing one has all its names and is not due. One that is only due keeps its key.

@@ -129,18 +129,7 @@ impl Writer<'_> {
         } else {
             ""
         };
-        let mut config = topology.shared_sections(region)?;
-        config.insert("console".to_owned(), self.console(release)?.into());
-        if topology.kmip {
-            config.insert("kmip".to_owned(), toml::Table::new().into());
-        }
-        for file in certificate_files(topology, release).keys() {
-            if let Some(listener) = file.strip_suffix(CRL_SUFFIX) {
-                let section = toml::Table::from_iter([("crl".to_owned(), toml::Value::from(file.as_str()))]);
-                config.insert(listener.to_owned(), section.into());
-            }
-        }
-        merge(&mut config, &topology.region_overlay(region)?);
+        let config = self.shared_config(release)?;
         let mut text = "# Written by `kmsctl setup --kubernetes`, which overwrites it. Keep your values in another file.\n"
             .to_owned();
         // JSON is also YAML.
@@ -166,6 +155,25 @@ impl Writer<'_> {
             writeln!(text, "  {key}: {section}")?;
         }
         Ok(text)
+    }
+
+    /// Returns the sections of `kmsd.toml` that all pods of a release share.
+    fn shared_config(&self, release: &Release<'_>) -> anyhow::Result<toml::Table> {
+        let topology = self.topology;
+        let region = release.region;
+        let mut config = topology.shared_sections(region)?;
+        config.insert("console".to_owned(), self.console(release)?.into());
+        if topology.kmip {
+            config.insert("kmip".to_owned(), toml::Table::new().into());
+        }
+        for file in certificate_files(topology, release).keys() {
+            if let Some(listener) = file.strip_suffix(CRL_SUFFIX) {
+                let section = toml::Table::from_iter([("crl".to_owned(), toml::Value::from(file.as_str()))]);
+                config.insert(listener.to_owned(), section.into());
+            }
+        }
+        merge(&mut config, &topology.region_overlay(region)?);
+        Ok(config)
     }
 
     /// Returns the `[console]` section of a region's nodes.
