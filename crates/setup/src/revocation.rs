@@ -133,28 +133,11 @@ impl<'a> Revocation<'a> {
             .with_context(|| format!("cannot lock {}", folder.display()))?;
         let mut written = Vec::new();
         for (name, authority) in &self.authorities {
-            let own: Vec<&Certificate> = self
-                .certificates
-                .iter()
-                .filter(|found| authority.has_signed(found))
-                .collect();
             let path = RevocationList::path(folder, name);
-            let mut list = authority.read_list(&path)?;
-            let mut is_changed = own.iter().any(|certificate| {
-                !list.contains(&certificate.serial) || !list.contains(&certificate.key.first_serial())
-            });
-            for der in kept.iter().filter(|der| authority.has_signed_list(der)) {
-                is_changed |= list.merge(der)?;
+            let is_changed = self.extend_list(authority, &path, kept)?;
+            if is_changed {
+                written.push(path);
             }
-            if !is_changed {
-                continue;
-            }
-            for certificate in own {
-                self.signer.record(certificate)?;
-                list.add(certificate);
-            }
-            authority.write_list(&list, &path)?;
-            written.push(path);
         }
         // A client from 0.4.0 has no record yet, and a repetition of this revocation needs one.
         for client in &self.kmip_clients {
@@ -166,6 +149,37 @@ impl<'a> Revocation<'a> {
             remove_if_present(path)?;
         }
         Ok(written)
+    }
+
+    /// Adds the certificates and the `kept` lists that a CA has signed to its list at `path`, and returns
+    /// whether that list changed.
+    fn extend_list(
+        &self,
+        authority: &Authority,
+        path: &Path,
+        kept: &BTreeSet<Vec<u8>>,
+    ) -> anyhow::Result<bool> {
+        let own: Vec<&Certificate> = self
+            .certificates
+            .iter()
+            .filter(|found| authority.has_signed(found))
+            .collect();
+        let mut list = authority.read_list(path)?;
+        let mut is_changed = own.iter().any(|certificate| {
+            !list.contains(&certificate.serial) || !list.contains(&certificate.key.first_serial())
+        });
+        for der in kept.iter().filter(|der| authority.has_signed_list(der)) {
+            is_changed |= list.merge(der)?;
+        }
+        if !is_changed {
+            return Ok(false);
+        }
+        for certificate in own {
+            self.signer.record(certificate)?;
+            list.add(certificate);
+        }
+        authority.write_list(&list, path)?;
+        Ok(true)
     }
 }
 
