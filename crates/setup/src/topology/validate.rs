@@ -34,6 +34,15 @@ impl Topology {
             "valid_days must be at least {days_min} and at most 65535"
         );
         self.check_storage()?;
+        self.validate_regions()?;
+        self.validate_seals()?;
+        self.validate_kubernetes()?;
+        self.validate_endpoints()?;
+        self.validate_settings()?;
+        self.validate_listeners()
+    }
+
+    fn validate_regions(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             !self.regions.is_empty(),
             "add at least one [regions.NAME] section"
@@ -52,10 +61,11 @@ impl Topology {
             "home_region {:?} has no [regions.NAME] section",
             self.home_region()
         );
-        self.validate_seals()?;
-        self.validate_kubernetes()?;
-        self.validate_endpoints()?;
-        self.validate_settings()?;
+        Ok(())
+    }
+
+    /// Checks that the nodes' listeners do not collide, and that KMIP is on if it has a setting.
+    fn validate_listeners(&self) -> anyhow::Result<()> {
         let nodes = self.nodes()?;
         pairs(&nodes).try_for_each(|(first, second)| check_distinct(first, second))?;
         for node in nodes.iter().filter(|node| self.serves_shared_host(&node.region)) {
