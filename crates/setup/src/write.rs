@@ -276,35 +276,25 @@ impl Writer<'_> {
     /// Issues a certificate, unless the existing one has all its names and is not due. One that is only due keeps its key.
     fn issue(&mut self, profile: &Profile) -> anyhow::Result<()> {
         let paths = self.paths;
-        let name = profile.kind;
-        let folder = paths.out.join(&profile.folder);
         let files = profile.files(&paths.out);
         let current = Certificate::read(&files.certificate).ok();
         // Only the client listeners face strict verifiers.
-        let is_verifiable = name != "client" || has_authority_key_identifier(&files.certificate);
-        // With approvals, private keys are deleted here once their owners have them. Only the Secrets of
-        // Kubernetes are built from them again.
-        let is_in_secret = self
-            .topology
-            .kubernetes
-            .keys()
-            .any(|region| folder.starts_with(self.paths.out.join(region)));
+        let is_verifiable = profile.kind != "client" || has_authority_key_identifier(&files.certificate);
         let is_requested = profile.request(&paths.out).exists();
-        let is_key_elsewhere =
-            is_requested || (self.topology.approvals && !is_in_secret && !files.key.exists());
-        let needs_rsa = self.topology.kmip_rsa && name == crate::kmip::KMIP;
-        let is_key_suitable = !needs_rsa || current.as_ref().is_some_and(|current| current.key.is_rsa());
-        let fits = (is_key_elsewhere || files.key.exists())
-            && is_key_suitable
-            && is_verifiable
-            && current.as_ref().is_some_and(|current| {
-                current.uri == profile.uri && profile.names.iter().all(|name| current.names.contains(name))
-            });
-        if fits
-            && current
+        let is_key_elsewhere = is_requested || (self.may_lack_key(profile) && !files.key.exists());
+        let is_key_suitable =
+            !self.needs_rsa(profile) || current.as_ref().is_some_and(|current| current.key.is_rsa());
+        let has_key = is_key_elsewhere || files.key.exists();
+        let has_all_names = current.as_ref().is_some_and(|current| {
+            current.uri == profile.uri && profile.names.iter().all(|name| current.names.contains(name))
+        });
+        let fits = has_key && is_key_suitable && is_verifiable && has_all_names;
+        let is_due = || {
+            current
                 .as_ref()
-                .is_some_and(|current| current.time_left() > self.topology.renewal_window())
-        {
+                .is_none_or(|current| current.time_left() <= self.topology.renewal_window())
+        };
+        if fits && !is_due() {
             return Ok(());
         }
         let authority = self.authority(&profile.authority)?;
@@ -318,29 +308,56 @@ impl Writer<'_> {
             let is_revoked = authority
                 .read_list(&RevocationList::path(&paths.authorities, &profile.authority))?
                 .revokes(&current);
-            if (is_key_elsewhere || fits && !is_revoked)
-                && is_key_suitable
-                && let renewal @ (Renewal::Renewed(_) | Renewal::NotDue) =
-                    signer.renew(profile, &current, true)?
-            {
-                if let Renewal::Renewed(renewed) = renewal {
-                    update_file(&files.certificate, &renewed)?;
-                    self.written.push(files.certificate);
+            let may_keep_key = is_key_elsewhere || (fits && !is_revoked);
+            if may_keep_key && is_key_suitable {
+                match signer.renew(profile, &current, true)? {
+                    Renewal::Renewed(renewed) => {
+                        update_file(&files.certificate, &renewed)?;
+                        self.written.push(files.certificate);
+                        return Ok(());
+                    }
+                    Renewal::NotDue => return Ok(()),
+                    Renewal::External => {}
                 }
-                return Ok(());
             }
         }
         if is_requested {
             return Ok(());
         }
-        let algorithm = if needs_rsa {
+        self.issue_with_new_key(profile, &authority, &signer)
+    }
+
+    /// Whether a certificate's private key may be absent from its folder. With approvals, such keys are
+    /// deleted there once their owners have them. Only the Secrets of Kubernetes are built from them again.
+    fn may_lack_key(&self, profile: &Profile) -> bool {
+        let folder = self.paths.out.join(&profile.folder);
+        let is_in_secret = self
+            .topology
+            .kubernetes
+            .keys()
+            .any(|region| folder.starts_with(self.paths.out.join(region)));
+        self.topology.approvals && !is_in_secret
+    }
+
+    fn needs_rsa(&self, profile: &Profile) -> bool {
+        self.topology.kmip_rsa && profile.kind == KMIP
+    }
+
+    fn issue_with_new_key(
+        &mut self,
+        profile: &Profile,
+        authority: &Authority,
+        signer: &Signer<'_>,
+    ) -> anyhow::Result<()> {
+        let algorithm = if self.needs_rsa(profile) {
             &rcgen::PKCS_RSA_SHA256
         } else {
             &rcgen::PKCS_ECDSA_P256_SHA256
         };
         let (certificate, key) =
             authority.generate(algorithm, profile.names.clone(), &profile.uri, profile.valid_for)?;
-        private_folder(&folder)?;
+        let files = profile.files(&self.paths.out);
+        private_folder(&self.paths.out.join(&profile.folder))?;
         write_private(&files.key, key.as_bytes())?;
         write_public(&files.certificate, certificate.as_bytes())?;
         signer.record(&Certificate::read(&files.certificate)?)?;
