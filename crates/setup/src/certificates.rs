@@ -136,6 +136,7 @@ impl Authority {
         let certificate = folder.join(format!("{name}-ca.pem"));
         let key_file = folder.join(format!("{name}-ca-key.pem"));
         let params = authority_params(&certificate, name, mark, valid_for);
+
         let key = if key_file.exists() {
             read_key(&key_file)?
         } else {
@@ -149,10 +150,12 @@ impl Authority {
             write_private(&key_file, key.serialize_pem().as_bytes())?;
             key
         };
+
         let is_valid = expiry(&certificate).is_some_and(|end| end > SystemTime::now() + valid_for / 3);
         if !is_valid {
             write_public(&certificate, params.self_signed(&key)?.pem().as_bytes())?;
         }
+
         Ok(Self {
             certificate,
             key_identifier: params.key_identifier_method.clone(),
@@ -272,6 +275,7 @@ fn leaf_params(names: Vec<String>, uri: &str, valid_for: Duration) -> anyhow::Re
     let has_host = !names.is_empty();
     let mut params = CertificateParams::new(names)?;
     params.subject_alt_names.push(SanType::URI(uri.try_into()?));
+
     if has_host {
         params.distinguished_name.push(DnType::CommonName, uri);
         params
@@ -286,6 +290,7 @@ fn leaf_params(names: Vec<String>, uri: &str, valid_for: Duration) -> anyhow::Re
         .extended_key_usages
         .push(ExtendedKeyUsagePurpose::ClientAuth);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+
     // RFC 5280 asks for both key identifiers. rcgen writes the subject's only with basic constraints.
     params.use_authority_key_identifier_extension = true;
     params.is_ca = IsCa::ExplicitNoCa;

@@ -84,6 +84,7 @@ impl Topology {
     pub fn node_profiles(&self, node: &Node) -> Vec<Profile> {
         let region = &node.region;
         let domain = format!("{region}.{}.concord.internal", self.cluster);
+
         let mut admin_names = vec![node.host.clone()];
         let mut client_names = admin_names.clone();
         if let Some((section, pod)) = self.kubernetes.get(region).zip(node.pod.as_ref()) {
@@ -97,6 +98,7 @@ impl Topology {
                 client_names.push(host);
             }
         }
+
         let holder = format!("{region}/node-{}", node.id);
         let profile = |kind: &'static str, authority: String, names: Vec<String>| Profile {
             holder: holder.clone(),
@@ -107,6 +109,7 @@ impl Topology {
             names,
             valid_for: self.lifetime_in(region),
         };
+
         let mut profiles = vec![
             profile("client", "client".to_owned(), client_names.clone()),
             profile("admin", "admin".to_owned(), admin_names),

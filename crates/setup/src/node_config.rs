@@ -32,6 +32,7 @@ fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::
         topology.mode,
         toml::Value::from(topology.data_dir.as_str())
     );
+
     text += &listener_sections(topology, node, with_crl);
     text += &console_section(topology, node)?;
     text += &storage_sections(topology)?;
@@ -46,6 +47,7 @@ fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> Str
         Err(_) if topology.is_development() => "127.0.0.1",
         Err(_) => "0.0.0.0",
     };
+
     let mut text = String::new();
     for (name, listener) in [
         ("client", Listener::Client),
@@ -70,6 +72,7 @@ fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> Str
         }
         text += "\n";
     }
+
     text += &format!(
         "# AWS clients must trust tls/client-ca.pem (set AWS_CA_BUNDLE).\n[http]\nlisten = \"{any}:{}\"\ncertificate = \
          \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n\n[metrics]\nlisten = \"127.0.0.1:{}\"\n",
@@ -92,6 +95,7 @@ fn storage_sections(topology: &Topology) -> anyhow::Result<String> {
                      # folder = \"/mnt/backups\"\n";
         }
     }
+
     for (name, section) in [
         ("object_store", &topology.object_store),
         ("audit", &topology.audit),

@@ -37,6 +37,7 @@ impl<'a> Revocation<'a> {
                 authorities.push((name.to_owned(), Authority::open(signer.authorities, name)?));
             }
         }
+
         let in_out = certificates_in(out, FOLDER_DEPTH_MAX)?;
         let known = known_certificates(signer, out)?;
         let mut certificates = Vec::new();
@@ -54,6 +55,7 @@ impl<'a> Revocation<'a> {
             );
             certificates.extend(selected);
         }
+
         let files = in_out
             .into_iter()
             .filter(|(_, found)| certificates.iter().any(|selected| selected.der == found.der))
@@ -61,6 +63,7 @@ impl<'a> Revocation<'a> {
             .collect();
         let mut kmip_clients = signer.topology.kmip_profiles(out)?;
         kmip_clients.retain(|client| certificates.iter().any(|selected| selected.uri == client.uri));
+
         Ok(Self {
             signer,
             authorities,
@@ -131,6 +134,7 @@ impl<'a> Revocation<'a> {
         let _lock = File::create(folder.join("revoke.lock"))
             .and_then(|file| file.lock().map(|()| file))
             .with_context(|| format!("cannot lock {}", folder.display()))?;
+
         let mut written = Vec::new();
         for (name, authority) in &self.authorities {
             let path = RevocationList::path(folder, name);
@@ -139,10 +143,12 @@ impl<'a> Revocation<'a> {
                 written.push(path);
             }
         }
+
         // A client from 0.4.0 has no record yet, and a repetition of this revocation needs one.
         for client in &self.kmip_clients {
             self.signer.record_kmip_uri(&client.folder, &client.uri)?;
         }
+
         for path in &self.files {
             let stem = file_name(path).trim_end_matches(".pem");
             remove_if_present(&path.with_file_name(format!("{stem}-key.pem")))?;
@@ -164,6 +170,7 @@ impl<'a> Revocation<'a> {
             .iter()
             .filter(|found| authority.has_signed(found))
             .collect();
+
         let mut list = authority.read_list(path)?;
         let mut is_changed = own.iter().any(|certificate| {
             !list.contains(&certificate.serial) || !list.contains(&certificate.key.first_serial())
@@ -174,6 +181,7 @@ impl<'a> Revocation<'a> {
         if !is_changed {
             return Ok(false);
         }
+
         for certificate in own {
             self.signer.record(certificate)?;
             list.add(certificate);
@@ -194,6 +202,7 @@ fn select(
         known.retain(|found| found.uri == uri);
         return Ok(known);
     }
+
     // The names of people and regions have no dots.
     if target.contains('.') {
         ensure!(
@@ -211,6 +220,7 @@ fn select(
         known.push(given);
         return Ok(known);
     }
+
     let topology = signer.topology;
     let uris = match target.split_once('/') {
         None => PERSONAL_KINDS

@@ -80,6 +80,7 @@ impl Signer<'_> {
         if current.uri != profile.uri || !authority.has_signed(current) {
             return Ok(Renewal::External);
         }
+
         let revoked = authority.read_list(&RevocationList::path(self.authorities, &profile.authority))?;
         ensure!(
             !revoked.revokes(current),
@@ -87,6 +88,7 @@ impl Signer<'_> {
             profile.kind,
             profile.holder
         );
+
         let mut names = current.names.clone();
         names.extend(
             profile
@@ -99,6 +101,7 @@ impl Signer<'_> {
         if !force && names == current.names && left > self.topology.renewal_window() {
             return Ok(Renewal::NotDue);
         }
+
         let valid_for = profile.valid_for.max(left + Duration::from_secs(1));
         let renewed = authority.certify(&current.key, names, &profile.uri, valid_for)?;
         if renewed.expires_at_s <= current.expires_at_s && renewed.names == current.names {
@@ -110,6 +113,7 @@ impl Signer<'_> {
             profile.kind,
             profile.holder
         );
+
         self.record(current)?;
         self.record(&renewed)?;
         Ok(Renewal::Renewed(renewed))
@@ -122,6 +126,7 @@ impl Signer<'_> {
     pub fn issue(&self, profile: &Profile, file: &Path, out: &Path) -> anyhow::Result<Certificate> {
         let (request, key) = self.read_request(&profile.authority, file)?;
         let authority = Authority::open(self.authorities, &profile.authority)?;
+
         // The holder of one key under two names could approve their own requests.
         let is_anothers = |other: &Certificate| {
             other.key == key && other.uri.rsplit('/').next() != profile.uri.rsplit('/').next()
@@ -130,6 +135,7 @@ impl Signer<'_> {
         if let Some(other) = known.into_iter().find(is_anothers) {
             anyhow::bail!("the key in {} already belongs to {}", file.display(), other.uri);
         }
+
         let files = profile.files(out);
         if files.certificate.exists() {
             ensure!(
@@ -146,8 +152,10 @@ impl Signer<'_> {
                 files.key.display()
             );
         }
+
         let issued = authority.certify(&key, profile.names.clone(), &profile.uri, profile.valid_for)?;
         self.record(&issued)?;
+
         private_folder(&out.join(&profile.folder))?;
         write_public(&profile.request(out), request.as_bytes())?;
         write_public(&files.certificate, issued.pem().as_bytes())?;

@@ -65,6 +65,7 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         paths,
         written: Vec::new(),
     };
+
     writer.check_cluster_name()?;
     for region in topology.regions.keys() {
         writer.check_secrets_are_present(region)?;
@@ -72,11 +73,13 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     for node in topology.nodes()? {
         writer.check_config(&node)?;
     }
+
     // With a list from the start, revoking a KMIP client needs no restart, which would disturb the others.
     let kmip_list = RevocationList::path(&paths.authorities, KMIP);
     if topology.kmip && !kmip_list.exists() && !paths.authorities.join("kmip-ca.pem").exists() {
         writer.authority(KMIP)?.revoke(&[], &kmip_list)?;
     }
+
     for region in topology.regions.keys() {
         writer.region(region)?;
     }
@@ -226,6 +229,7 @@ impl Writer<'_> {
             .join(format!("node-{}", node.id));
         let tls = folder.join("tls");
         private_folder(&tls)?;
+
         let mut with_crl = Vec::new();
         for profile in self.topology.node_profiles(node) {
             self.issue(&profile)?;
@@ -235,6 +239,7 @@ impl Writer<'_> {
                 with_crl.push(profile.kind);
             }
         }
+
         match node.pod {
             Some(_) => Ok(()),
             None => self.write_config(
@@ -263,6 +268,7 @@ impl Writer<'_> {
                 lists += &read_text(&list)?;
             }
         }
+
         let crl = tls.join(format!("{}-crl.pem", profile.kind));
         if !lists.is_empty() {
             self.write_if_changed(&crl, &lists)?;
@@ -278,6 +284,7 @@ impl Writer<'_> {
         let paths = self.paths;
         let files = profile.files(&paths.out);
         let current = Certificate::read(&files.certificate).ok();
+
         // Only the client listeners face strict verifiers.
         let is_verifiable = profile.kind != "client" || has_authority_key_identifier(&files.certificate);
         let is_requested = profile.request(&paths.out).exists();
@@ -297,12 +304,14 @@ impl Writer<'_> {
         if fits && !is_due() {
             return Ok(());
         }
+
         let authority = self.authority(&profile.authority)?;
         let signer = Signer {
             topology: self.topology,
             authorities: &paths.authorities,
             keeps_copies: true,
         };
+
         if let Some(current) = current {
             signer.record(&current)?;
             let is_revoked = authority
@@ -321,6 +330,7 @@ impl Writer<'_> {
                 }
             }
         }
+
         if is_requested {
             return Ok(());
         }
@@ -356,6 +366,7 @@ impl Writer<'_> {
         };
         let (certificate, key) =
             authority.generate(algorithm, profile.names.clone(), &profile.uri, profile.valid_for)?;
+
         let files = profile.files(&self.paths.out);
         private_folder(&self.paths.out.join(&profile.folder))?;
         write_private(&files.key, key.as_bytes())?;

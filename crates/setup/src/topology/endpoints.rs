@@ -115,6 +115,7 @@ impl Topology {
                 self.kmip || endpoint.kmip_port.is_none(),
                 "endpoints.{region}.kmip_port has no effect without kmip = true"
             );
+
             let kmip_port = self.kmip.then(|| endpoint.kmip_port());
             let grpc_port = self.balancer.as_ref().map(|_| endpoint.grpc_port());
             for port in [endpoint.port()].into_iter().chain(grpc_port).chain(kmip_port) {
@@ -126,6 +127,7 @@ impl Topology {
                     "{address} is used twice. Give endpoints.{region} another host, port, grpc_port or kmip_port"
                 );
             }
+
             let service = self
                 .kubernetes
                 .get(region)
@@ -136,6 +138,7 @@ impl Topology {
                  must differ"
             );
         }
+
         if let Some(StandIn { regions, .. }) = &self.stand_in {
             ensure!(
                 regions.len() >= 2 && BTreeSet::from_iter(regions).len() == regions.len(),
@@ -148,6 +151,7 @@ impl Topology {
                 );
             }
         }
+
         ensure!(
             self.balancer.is_none() || !self.endpoints.is_empty(),
             "[balancer] has no effect without an [endpoints.REGION] section"

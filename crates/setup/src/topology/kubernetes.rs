@@ -157,12 +157,14 @@ impl Topology {
             let nodes = self.nodes_of(region)?;
             let validated = section.validate(&nodes);
             validated.with_context(|| format!("in kubernetes.{region}"))?;
+
             // With equal names, kubectl would act on another region if it had the wrong context.
             let release = self.release_of(region)?;
             let previous = releases.insert((&section.namespace, release.clone()), region);
             if let Some(other) = previous {
                 anyhow::bail!("{other} and {region} both use the release name {release}. Give each its own");
             }
+
             let Some(port) = section.port_forward else {
                 continue;
             };
@@ -176,6 +178,7 @@ impl Topology {
             }
             forwarded.push((port, region));
         }
+
         ensure!(
             self.kubernetes.is_empty() || !self.is_development(),
             "the Helm chart runs only in production mode: remove mode"

@@ -96,6 +96,7 @@ impl Topology {
         {
             overlay.insert("stand_in".to_owned(), Table::try_from(stand_in)?.into());
         }
+
         if let Some(balancer) = &self.balancer {
             let listener = section("proxy_protocol_from", balancer.networks.clone());
             if self.endpoints.contains_key(region) {
@@ -108,6 +109,8 @@ impl Topology {
                 overlay.insert("http".to_owned(), listener);
             }
         }
+
+        // Explicit settings replace the derived ones, and the region's own replace those of all regions.
         if let Some(settings) = &self.settings {
             merge(&mut overlay, settings);
         }

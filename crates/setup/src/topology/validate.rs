@@ -18,11 +18,13 @@ impl Topology {
                 "account {account:?} must be 12 digits"
             );
         }
+
         anyhow::ensure!(
             !self.operators.is_empty(),
             "operators must list at least one name"
         );
         self.validate_people()?;
+
         anyhow::ensure!(
             ["production", "development"].contains(&self.mode.as_str()),
             "mode {:?} must be \"production\" or \"development\"",
@@ -33,6 +35,7 @@ impl Topology {
             (days_min..=65_535.0).contains(&self.valid_days),
             "valid_days must be at least {days_min} and at most 65535"
         );
+
         self.check_storage()?;
         self.validate_regions()?;
         self.validate_seals()?;
@@ -55,6 +58,7 @@ impl Topology {
                 nodes.len()
             );
         }
+
         self.validate_witnesses()?;
         anyhow::ensure!(
             self.regions.contains_key(self.home_region()),
@@ -71,6 +75,7 @@ impl Topology {
         for node in nodes.iter().filter(|node| self.serves_shared_host(&node.region)) {
             check_probes_port(node, &nodes)?;
         }
+
         anyhow::ensure!(self.kmip || !self.kmip_rsa, "kmip_rsa needs kmip = true");
         if self.kmip {
             nodes.iter().try_for_each(|node| check_kmip_port(node, &nodes))?;
@@ -123,6 +128,7 @@ impl Topology {
                 ));
             }
         }
+
         if self.regions.len() == 2 {
             warnings.push(
                 "two regions have no majority once one is lost, so failover needs --break-glass. Add a third \
@@ -137,6 +143,7 @@ impl Topology {
             warnings
                 .push("break-glass recovery needs two operators. Add a second name to operators.".to_owned());
         }
+
         let nodes = self.nodes().unwrap_or_default();
         if self.is_development() {
             warnings.extend(nodes.iter().find(|node| !is_loopback(&node.host)).map(|node| {
@@ -155,6 +162,7 @@ impl Topology {
                 format!("{region} loses quorum when a single node fails. Give it three nodes.")
             }));
         }
+
         // Only a warning: containers on one host have separate file systems.
         if self.data_dir.starts_with('/') {
             let shared = pairs(&nodes).find(|(first, second)| is_same_host(first, second));

@@ -78,6 +78,7 @@ impl Writer<'_> {
         } else {
             self.write_if_changed(&proposal, &wanted_text)?;
         }
+
         // Scripts for an earlier release expect the `.new` file, so its files get a copy only on request.
         let is_tracked = !exists || previous.is_some() || self.topology.settings.is_some();
         if is_tracked && previous != Some(generated) {

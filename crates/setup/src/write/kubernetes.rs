@@ -58,6 +58,7 @@ impl Writer<'_> {
             nodes: self.topology.nodes_by_pod(region)?,
             folder: self.paths.out.join(region),
         };
+
         private_folder(&release.folder.join("secrets"))?;
         self.secret(
             &release,
@@ -71,6 +72,7 @@ impl Writer<'_> {
         if !release.manifest("bootstrap").exists() {
             self.bootstrap_secret(&release)?;
         }
+
         if section.port_forward.is_some() {
             let path = release.folder.join("port-forward");
             let script = port_forward_script(&release)?;
@@ -130,6 +132,7 @@ impl Writer<'_> {
             ""
         };
         let config = self.shared_config(release)?;
+
         let mut text = "# Written by `kmsctl setup --kubernetes`, which overwrites it. Keep your values in another file.\n"
             .to_owned();
         // JSON is also YAML.
@@ -149,6 +152,7 @@ impl Writer<'_> {
         if topology.serves_shared_host(region) {
             text += "clientService: {\"probes\":true}\n";
         }
+
         text += "config:\n";
         for (key, section) in config {
             let section: Value = serde_json::to_value(section)?;
@@ -172,6 +176,7 @@ impl Writer<'_> {
                 config.insert(listener.to_owned(), section.into());
             }
         }
+
         merge(&mut config, &topology.region_overlay(region)?);
         Ok(config)
     }
