@@ -68,7 +68,11 @@ fn logical_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
         .flat_map(|(number, line)| line.split('\r').map(move |line| (number, line)))
         .flat_map(move |(number, line)| {
             let line = line.trim_matches(is_padding);
-            let joined_at = line.find(BEGIN).filter(|_| line.starts_with(END));
+            let joined_at = if line.starts_with(END) {
+                line.find(BEGIN)
+            } else {
+                None
+            };
             let (first, second) = line.split_at(joined_at.unwrap_or(0));
             [(number, first.trim_matches(is_padding)), (number, second)]
         })
