@@ -41,14 +41,15 @@ pub struct SigningError;
 /// Signs a request.
 pub fn sign(credential: &Credential, request: &Signable<'_>) -> Result<Signature, SigningError> {
     // Without this header, aws-sigv4 would look for the host in the path and panic.
-    if !request
+    let has_host = request
         .headers
         .iter()
-        .any(|(name, _)| name.eq_ignore_ascii_case("host"))
-    {
+        .any(|(name, _)| name.eq_ignore_ascii_case("host"));
+    if !has_host {
         return Err(SigningError);
     }
-    let (id, secret) = (credential.access_key_id(), credential.secret());
+    let id = credential.access_key_id();
+    let secret = credential.secret();
     let identity = aws_credential_types::Credentials::from_keys(id, secret, None).into();
     let mut settings = SigningSettings::default();
     settings.excluded_headers = None;

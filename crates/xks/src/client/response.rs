@@ -59,11 +59,9 @@ impl Response {
     /// Reads the response of Encrypt for the given request.
     pub fn ciphertext(&self, aad: &[u8], plaintext: &[u8]) -> Result<Ciphertext, CallError> {
         let response: EncryptResponse = self.parse()?;
-        let (iv, body, tag) = (
-            response.initialization_vector,
-            response.ciphertext,
-            response.authentication_tag,
-        );
+        let iv = response.initialization_vector;
+        let body = response.ciphertext;
+        let tag = response.authentication_tag;
         let metadata = response.ciphertext_metadata.unwrap_or_default();
         require(
             IV_BYTES.contains(&iv.len()),
@@ -113,13 +111,14 @@ impl Response {
             200 => serde_json::from_slice(&self.body).map_err(|error| {
                 // Only this message of serde is certain to contain no value.
                 let text = error.to_string();
-                CallError::InvalidResponse(match text.starts_with("missing field") {
-                    true => text,
-                    false => format!(
+                CallError::InvalidResponse(if text.starts_with("missing field") {
+                    text
+                } else {
+                    format!(
                         "the body is not the expected JSON, at line {} column {}",
                         error.line(),
                         error.column()
-                    ),
+                    )
                 })
             }),
             status @ 300..400 => Err(CallError::InvalidResponse(format!(
@@ -145,8 +144,9 @@ impl Response {
 }
 
 fn require(holds: bool, otherwise: &str) -> Result<(), CallError> {
-    match holds {
-        true => Ok(()),
-        false => Err(CallError::InvalidResponse(otherwise.to_owned())),
+    if holds {
+        Ok(())
+    } else {
+        Err(CallError::InvalidResponse(otherwise.to_owned()))
     }
 }

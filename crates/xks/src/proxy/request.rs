@@ -104,13 +104,14 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Rejection> {
             || ["missing field", "duplicate field", "invalid Base64"]
                 .iter()
                 .any(|start| text.starts_with(start));
-        invalid(match quotes_nothing {
-            true => format!("the request body is invalid: {text}"),
-            false => format!(
+        invalid(if quotes_nothing {
+            format!("the request body is invalid: {text}")
+        } else {
+            format!(
                 "the request body is invalid: a value has the wrong type at line {} column {}",
                 error.line(),
                 error.column()
-            ),
+            )
         })
     })
 }

@@ -32,7 +32,11 @@ impl<'a> Route<'a> {
     /// # Errors
     /// InvalidUriPathException.
     pub fn parse(uri: &'a Uri) -> Result<Self, Rejection> {
-        let route = Self::from_path(uri.path()).filter(|_| uri.query().is_none());
+        let route = if uri.query().is_none() {
+            Self::from_path(uri.path())
+        } else {
+            None
+        };
         route.ok_or_else(|| {
             Rejection::new(
                 ErrorName::InvalidUriPath,
