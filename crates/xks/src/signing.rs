@@ -48,6 +48,7 @@ pub fn sign(credential: &Credential, request: &Signable<'_>) -> Result<Signature
     if !has_host {
         return Err(SigningError);
     }
+
     let id = credential.access_key_id();
     let secret = credential.secret();
     let identity = aws_credential_types::Credentials::from_keys(id, secret, None).into();
@@ -62,6 +63,7 @@ pub fn sign(credential: &Credential, request: &Signable<'_>) -> Result<Signature
         .build()
         .map_err(|_| SigningError)?
         .into();
+
     // aws-sigv4 receives only the digest, because it can be configured to log bodies.
     let body = SignableBody::Precomputed(base16ct::lower::encode_string(
         digest(&SHA256, request.body).as_ref(),
@@ -71,6 +73,7 @@ pub fn sign(credential: &Credential, request: &Signable<'_>) -> Result<Signature
     let (instructions, hex) = aws_sigv4::http_request::sign(signable, &parameters)
         .map_err(|_| SigningError)?
         .into_parts();
+
     let (headers, _) = instructions.into_parts();
     Ok(Signature {
         headers: headers

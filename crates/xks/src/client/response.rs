@@ -63,6 +63,7 @@ impl Response {
         let body = response.ciphertext;
         let tag = response.authentication_tag;
         let metadata = response.ciphertext_metadata.unwrap_or_default();
+
         require(
             IV_BYTES.contains(&iv.len()),
             "initializationVector does not have 12 or 16 bytes",
@@ -81,6 +82,7 @@ impl Response {
             body.len() < TAG_BYTES || *body != *plaintext,
             "ciphertext equals the plaintext",
         )?;
+
         let presented = response.ciphertext_data_integrity_value;
         require(presented.is_some(), "ciphertextDataIntegrityValue is missing")?;
         let expected = integrity_value(aad, &metadata, &iv, &body, &tag);
@@ -88,6 +90,7 @@ impl Response {
             presented.as_deref() == Some(&expected[..]),
             "ciphertextDataIntegrityValue does not match",
         )?;
+
         Ok(Ciphertext {
             iv,
             metadata,

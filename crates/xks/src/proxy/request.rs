@@ -48,6 +48,7 @@ impl KeyRequest {
     fn validate(&self) -> Result<(), Rejection> {
         let metadata = self.metadata();
         check_arn("awsPrincipalArn", metadata.aws_principal_arn.as_deref())?;
+
         let (algorithm, (member, data), aad) = match self {
             Self::Metadata(_) => return Ok(()),
             Self::Encrypt(request) => {
@@ -73,6 +74,7 @@ impl KeyRequest {
                 )
             }
         };
+
         check_arn("kmsKeyArn", metadata.kms_key_arn.as_deref())?;
         if algorithm != AES_GCM {
             return Err(invalid(format!("encryptionAlgorithm must be {AES_GCM}")));

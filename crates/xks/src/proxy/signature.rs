@@ -48,11 +48,13 @@ impl<'a> PresentedSignature<'a> {
                 "the request must be signed for the service {SERVICE}"
             )));
         }
+
         let date = single_header(request, DATE_HEADER)?;
         let time = recent_time(date, now)?;
         if date.get(..8) != Some(day) {
             return Err(failed("the date in the credential scope differs from X-Amz-Date"));
         }
+
         let headers = signed_headers(request, names)?;
         Ok(Self {
             access_key_id,
