@@ -2,30 +2,38 @@
 //! attempts of a call share one deadline and one request id, so that a change is applied at most once.
 
 mod aws_json;
+mod encoded;
 mod errors;
+mod rpc;
 mod signed;
 
 pub(crate) use errors::expiry_in_error;
+pub(crate) use rpc::Rpc;
 
 use std::cell::Cell;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use kms_client::HttpError;
+use kms_proto::admin::v1::CreateBackupRequest;
 use kms_proto::admin_access::APPROVAL_HEADER;
 use kms_setup::signer::TemporaryOperator;
+use prost::Message;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
-use tonic::{Code, Request, Response, Status, TimeoutExpired};
+use tonic::{Code, Status, TimeoutExpired};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 use zeroize::Zeroizing;
 
+use self::encoded::{BackupStream, EncodedCall, Reply, decode};
 use self::errors::{chain, explain_tls_error, in_chain, is_certificate_error};
+use self::rpc::{CREATE_BACKUP, Method};
 use crate::config::Context;
 use crate::failure::Failure;
 
@@ -37,8 +45,8 @@ const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The transport of the gRPC clients: a connection with mutual TLS, or signed requests to the AWS API.
-pub(crate) type Channel = BoxCloneSyncService<hyper::Request<Body>, hyper::Response<Body>, Status>;
+/// The transport of the gRPC calls: a connection with mutual TLS, or signed requests to the AWS API.
+type Channel = BoxCloneSyncService<hyper::Request<Body>, hyper::Response<Body>, Status>;
 
 /// Whether a call may be retried after a node may have received it but did not respond.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -252,22 +260,72 @@ impl Connection {
         }
     }
 
-    /// Sends `request` with `send` to the first node that can serve it. Cycles through the nodes until the
-    /// deadline while they are slow or unavailable, but stops after a round in which all of them reject the
-    /// connection.
-    pub(crate) async fn call<Q, R>(
+    /// Sends `request` to the first node that can serve it, with the retry rule that its declaration implies.
+    pub(crate) fn call<Q: Rpc>(&self, request: Q) -> impl Future<Output = Result<Q::Response, Failure>> {
+        self.call_method(Q::METHOD, request)
+    }
+
+    /// Like [`Self::call`], with another retry rule.
+    pub(crate) fn call_with<Q: Rpc>(
         &self,
         repeat: Repeat,
         request: Q,
-        send: impl AsyncFn(Channel, Request<Q>) -> Result<Response<R>, Status>,
-    ) -> Result<R, Failure>
-    where
-        Q: Clone,
-    {
-        let id = self
-            .invocation_id
+    ) -> impl Future<Output = Result<Q::Response, Failure>> {
+        self.call_method(Method { repeat, ..Q::METHOD }, request)
+    }
+
+    /// Like [`Self::call`], for a response that may exceed gRPC's usual limit of 4 MiB.
+    pub(crate) fn call_large<Q: Rpc>(
+        &self,
+        request: Q,
+        response_bytes_max: usize,
+    ) -> impl Future<Output = Result<Q::Response, Failure>> {
+        let method = Method {
+            response_bytes_max,
+            ..Q::METHOD
+        };
+        self.call_method(method, request)
+    }
+
+    /// Starts the download of a backup. The time limit and the retries end when the stream starts.
+    pub(crate) async fn stream_backup(&self, piece_bytes_max: usize) -> Result<BackupStream, Failure> {
+        let method = Method {
+            response_bytes_max: piece_bytes_max,
+            ..CREATE_BACKUP
+        };
+        let call = EncodedCall::new(method, CreateBackupRequest {}.encode_to_vec(), self.request_id());
+        let (_, Reply::Stream(pieces)) = self.send(&call).await? else {
+            unreachable!("CreateBackup is a streaming method");
+        };
+        Ok(BackupStream(*pieces))
+    }
+
+    /// This is compiled for every request type, so it only encodes and decodes.
+    async fn call_method<Q: Rpc>(&self, method: Method, request: Q) -> Result<Q::Response, Failure> {
+        let call = EncodedCall::new(method, request.encode_to_vec(), self.request_id());
+        drop(request);
+
+        let (node, Reply::Message(response)) = self.send(&call).await? else {
+            unreachable!("no request of a streaming method implements Rpc");
+        };
+        decode(response).map_err(|status| call.failure(&status, &node.url))
+    }
+
+    fn request_id(&self) -> String {
+        self.invocation_id
             .clone()
-            .unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
+            .unwrap_or_else(|| uuid::Uuid::new_v4().to_string())
+    }
+
+    /// Returns the reply to `call`, and the node that sent it. The box keeps the callers' futures small.
+    fn send<'a>(&'a self, call: &'a EncodedCall) -> LocalBoxFuture<'a, Result<(&'a Node, Reply), Failure>> {
+        Box::pin(self.try_nodes(call))
+    }
+
+    /// Cycles through the nodes until the deadline while they are slow or unavailable, but stops after a round
+    /// in which all of them reject the connection.
+    async fn try_nodes(&self, call: &EncodedCall) -> Result<(&Node, Reply), Failure> {
+        let repeat = call.method.repeat;
         let deadline = Instant::now() + self.timeout;
         let mut pause = FIRST_PAUSE;
         let mut connect_timeout = FIRST_CONNECT_TIMEOUT;
@@ -284,13 +342,10 @@ impl Connection {
                 // use it all.
                 let more = index + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
                 let share = if more { left / 2 } else { left };
-                match node
-                    .attempt(share, connect_timeout, &id, request.clone(), &send)
-                    .await
-                {
-                    Ok(response) => return Ok(response),
+                match node.attempt(share, connect_timeout, call).await {
+                    Ok(reply) => return Ok((node, reply)),
                     Err(Attempt::ErrorResponse(status)) => {
-                        let failure = Failure::from_status(&status, &node.url, &id, repeat);
+                        let failure = call.failure(&status, &node.url);
                         let settled = repeat == Repeat::Unsafe && status.code() != Code::Unavailable;
                         if settled || !is_retryable(&failure) {
                             return Err(failure);
@@ -302,7 +357,7 @@ impl Connection {
                         may_be_applied |= attempt.may_have_happened();
                         round.record(node, attempt);
                         if may_be_applied && repeat == Repeat::Unsafe {
-                            return Err(self.timed_out(id, repeat));
+                            return Err(self.timed_out(call));
                         }
                     }
                 }
@@ -315,7 +370,7 @@ impl Connection {
                         self.unreachable(round)
                     }
                     // The caller needs the request id to repeat a change that a node may have applied.
-                    _ if may_be_applied || round.attempts.is_empty() => self.timed_out(id, repeat),
+                    _ if may_be_applied || round.attempts.is_empty() => self.timed_out(call),
                     _ => self.unreachable(round),
                 });
             }
@@ -325,11 +380,11 @@ impl Connection {
         }
     }
 
-    fn timed_out(&self, invocation_id: String, repeat: Repeat) -> Failure {
+    fn timed_out(&self, call: &EncodedCall) -> Failure {
         Failure::NoResponse {
             timeout_ms: self.timeout.as_millis(),
-            invocation_id,
-            repeat,
+            invocation_id: call.id.clone(),
+            repeat: call.method.repeat,
         }
     }
 
@@ -380,14 +435,12 @@ impl Round {
 
 impl Node {
     /// Makes one attempt that takes at most `share`, including the connection.
-    async fn attempt<Q, R>(
+    async fn attempt(
         &self,
         share: Duration,
         connect_timeout: Duration,
-        id: &str,
-        message: Q,
-        send: &impl AsyncFn(Channel, Request<Q>) -> Result<Response<R>, Status>,
-    ) -> Result<R, Attempt> {
+        call: &EncodedCall,
+    ) -> Result<Reply, Attempt> {
         let started = Instant::now();
         let connecting = self.channel.get_or_try_init(|| async {
             let channel = self.endpoint.connect().await?;
@@ -408,17 +461,12 @@ impl Node {
             Ok(Err(_)) | Err(_) => return Err(Attempt::NotConnected),
         };
         let left = share.saturating_sub(started.elapsed());
-        let mut request = Request::new(message);
-        request.set_timeout(left);
-        let id = id
-            .parse()
-            .expect("request ids are checked to be visible ASCII when they are parsed");
-        request.metadata_mut().insert(INVOCATION_ID, id);
+        let mut request = call.request(left);
         for approval in &self.approvals {
             request.metadata_mut().append(APPROVAL_HEADER, approval.clone());
         }
-        match timeout(left, send(channel, request)).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
+        match timeout(left, call.send(channel, request)).await {
+            Ok(Ok(reply)) => Ok(reply),
             Ok(Err(status)) => Err(self.with_earlier_rejection(Attempt::from_status(status))),
             Err(_) => Err(Attempt::TimedOut),
         }

@@ -1,7 +1,6 @@
 //! `kmsctl approve`, and the collection of request codes for commands that change several regions.
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{ApproveRequest, ApproveResponse, CheckApprovalRequest};
 use kms_proto::admin_access::region_of_request_code;
 use serde_json::{Value, json};
@@ -81,8 +80,7 @@ async fn send(connection: &Connection, code: &str, dry_run: bool) -> Result<Appr
         request_code: code.to_owned(),
         dry_run,
     };
-    let send = async |channel, request| AdminClient::new(channel).approve(request).await;
-    connection.call(Repeat::Reads, request, send).await
+    connection.call_with(Repeat::Reads, request).await
 }
 
 /// Fails with the request codes of all `calls` that lack an approval, so that a command can stop before it has
@@ -90,8 +88,7 @@ async fn send(connection: &Connection, code: &str, dry_run: bool) -> Result<Appr
 pub(crate) async fn check_all(calls: Vec<(&Connection, CheckApprovalRequest)>) -> Result<(), Failure> {
     let mut missing = Vec::new();
     for (connection, request) in calls {
-        let send = async |channel, request| AdminClient::new(channel).check_approval(request).await;
-        match Box::pin(connection.call(Repeat::Reads, request, send)).await {
+        match connection.call(request).await {
             // A node of an earlier release requires no approvals.
             Ok(_)
             | Err(Failure::Service {

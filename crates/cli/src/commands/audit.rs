@@ -11,12 +11,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{AuditEvent, AuditFilter, SearchAuditTrailRequest, SearchAuditTrailResponse};
 use kms_trail::{Query, Term, has_all};
 use prost_types::Timestamp;
 
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::session::{Session, block_on};
@@ -349,11 +348,7 @@ async fn page(
     connection: &Connection,
     request: SearchAuditTrailRequest,
 ) -> Result<SearchAuditTrailResponse, Failure> {
-    let send = async |channel, request| {
-        let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        { client }.search_audit_trail(request).await
-    };
-    let response = connection.call(Repeat::Reads, request, send).await?;
+    let response = connection.call_large(request, ANSWER_BYTES_MAX).await?;
     for node in &response.unsearched {
         output::print_stderr(&format!(
             "events of node {} are missing: {}",

@@ -6,14 +6,13 @@ mod settings;
 mod status;
 
 use clap::Subcommand;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     CustomKeyStoresListEntry, DeleteCustomKeyStoreRequest, DescribeCustomKeyStoresRequest,
     DisconnectCustomKeyStoreRequest,
 };
 
 use crate::confirm::confirm;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -110,11 +109,7 @@ async fn describe(connection: &Connection, key_store: &str) -> Result<CustomKeyS
         custom_key_store_name: (!is_id(key_store)).then(|| key_store.to_owned()),
         ..Default::default()
     };
-    let send = async |channel, request| KmsClient::new(channel).describe_custom_key_stores(request).await;
-    let mut stores = connection
-        .call(Repeat::Reads, request, send)
-        .await?
-        .custom_key_stores;
+    let mut stores = connection.call(request).await?.custom_key_stores;
     stores.pop().ok_or(Failure::Incomplete("CustomKeyStores"))
 }
 
@@ -151,9 +146,7 @@ async fn list(session: &Session, page: &Page) -> Result<(), Failure> {
                 marker,
                 ..Default::default()
             };
-            let send =
-                async |channel, request| KmsClient::new(channel).describe_custom_key_stores(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {
@@ -166,8 +159,7 @@ async fn disconnect(session: &Session, key_store: &str) -> Result<(), Failure> {
     let request = DisconnectCustomKeyStoreRequest {
         custom_key_store_id: id_of(&connection, key_store).await?,
     };
-    let send = async |channel, request| KmsClient::new(channel).disconnect_custom_key_store(request).await;
-    connection.call(Repeat::Safe, request, send).await?;
+    connection.call(request).await?;
     output::done(session.format(), &format!("{key_store} is disconnected"))
 }
 
@@ -179,7 +171,6 @@ async fn delete(session: &Session, key_store: &str, yes: bool) -> Result<(), Fai
     let request = DeleteCustomKeyStoreRequest {
         custom_key_store_id: id,
     };
-    let send = async |channel, request| KmsClient::new(channel).delete_custom_key_store(request).await;
-    connection.call(Repeat::Safe, request, send).await?;
+    connection.call(request).await?;
     output::done(session.format(), &format!("deleted {key_store}"))
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1;
 
-use super::setup::installation::admin_call;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::Page;
@@ -139,7 +138,7 @@ impl KmipCommand {
             Self::Show { id } => {
                 let admin = session.admin(TIMEOUT)?;
                 let request = v1::DescribeKmipObjectRequest { id: id.clone() };
-                message::of(&admin_call!(admin, Reads, describe_kmip_object, request).await?)
+                message::of(&admin.call(request).await?)
             }
             Self::Create(create) => {
                 let admin = session.admin(TIMEOUT)?;
@@ -150,7 +149,7 @@ impl KmipCommand {
                     bits: create.bits,
                     regions: create.regions.clone(),
                 };
-                message::of(&admin_call!(admin, Safe, create_kmip_object, request).await?)
+                message::of(&admin.call(request).await?)
             }
             Self::Recover { id, activate } => {
                 let admin = session.admin(TIMEOUT)?;
@@ -158,7 +157,7 @@ impl KmipCommand {
                     id: id.clone(),
                     activate: *activate,
                 };
-                let response = admin_call!(admin, Safe, recover_kmip_object, request).await?;
+                let response = admin.call(request).await?;
                 for name in &response.dropped_names {
                     output::print_stderr(&format!(
                         "note: the object has lost the name {name:?}, which another object has taken."
@@ -180,7 +179,7 @@ impl KmipCommand {
                     id: id.clone(),
                     region: region.clone(),
                 };
-                message::of(&admin_call!(admin, Safe, replicate_kmip_object, request).await?)
+                message::of(&admin.call(request).await?)
             }
             Self::Promote { id, region } => {
                 let admin = session.admin(TIMEOUT)?;
@@ -188,7 +187,7 @@ impl KmipCommand {
                     id: id.clone(),
                     region: region.clone(),
                 };
-                message::of(&admin_call!(admin, Safe, promote_kmip_object, request).await?)
+                message::of(&admin.call(request).await?)
             }
         };
         output::print(session.format(), &response, || output::record(&response, LINES))
@@ -208,9 +207,7 @@ impl List {
                     scope: self.scope.clone(),
                     only_problems: self.problems,
                 };
-                Ok(message::of(
-                    &admin_call!(admin, Reads, list_kmip_objects, request).await?,
-                ))
+                Ok(message::of(&admin.call(request).await?))
             })
             .await?;
         output::print(session.format(), &response, || {

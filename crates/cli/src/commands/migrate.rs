@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use clap::Subcommand;
 use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
 
-use crate::commands::setup::installation::admin_call;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
@@ -77,7 +76,7 @@ impl MigrateCommand {
 }
 
 async fn region_status(admin: &Connection) -> Result<RegionStatusResponse, Failure> {
-    admin_call!(admin, Reads, region_status, RegionStatusRequest::default()).await
+    admin.call(RegionStatusRequest::default()).await
 }
 
 /// Returns the accounts for which a node reads through, each as `ACCOUNT in REGION`.

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AddProxyCredentialRequest, CreateProxyStoreRequest, DeleteProxyStoreRequest, DescribeProxyStoreRequest,
     ListProxyStoresRequest, OfferKeyRequest, RemoveProxyCredentialRequest, WithdrawKeyRequest,
@@ -12,7 +11,6 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -158,8 +156,7 @@ async fn create(session: &Session, store: &str, account: &str, aws_region: &str)
         account_id: account.to_owned(),
         aws_region: aws_region.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).create_proxy_store(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     warn_without_listener(response.has_listener);
     let response = message::of(&response);
     output::print(session.format(), &response, || {
@@ -168,10 +165,9 @@ async fn create(session: &Session, store: &str, account: &str, aws_region: &str)
 }
 
 async fn list(session: &Session, key: Option<String>) -> Result<(), Failure> {
-    let send = async |channel, request| AdminClient::new(channel).list_proxy_stores(request).await;
     let response = session
         .admin(TIMEOUT)?
-        .call(Repeat::Reads, ListProxyStoresRequest { key }, send)
+        .call(ListProxyStoresRequest { key })
         .await?;
     let response = message::of(&response);
     output::print(session.format(), &response, || {
@@ -183,8 +179,7 @@ async fn describe(session: &Session, store: &str) -> Result<(), Failure> {
     let request = DescribeProxyStoreRequest {
         store: store.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).describe_proxy_store(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Reads, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     warn_without_listener(response.has_listener);
     let response = message::of(&response);
     let table = |rows: &[Value], columns, if_empty: &str| match rows {
@@ -227,8 +222,7 @@ async fn delete(session: &Session, store: &str, yes: bool) -> Result<(), Failure
     let request = DeleteProxyStoreRequest {
         store: store.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).delete_proxy_store(request).await;
-    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    session.admin(TIMEOUT)?.call(request).await?;
     output::done(session.format(), &format!("proxy store {store} is deleted"))
 }
 
@@ -244,8 +238,7 @@ async fn offer(session: &Session, store: &str, key: &str, only: Option<Usage>) -
         encrypt,
         decrypt,
     };
-    let send = async |channel, request| AdminClient::new(channel).offer_key(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     output::print(session.format(), &message::of(&response), || {
         format!(
             "{store} offers external key ID {} for {operations}",
@@ -263,8 +256,7 @@ async fn withdraw(session: &Session, store: &str, key: &str, yes: bool) -> Resul
         store: store.to_owned(),
         key: key.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).withdraw_key(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     output::print(session.format(), &message::of(&response), || {
         format!("{store} no longer offers {}", response.offered_key_arn)
     })
@@ -276,8 +268,7 @@ async fn add_credential(session: &Session, store: &str, out: &Path) -> Result<()
     let request = AddProxyCredentialRequest {
         store: store.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).add_proxy_credential(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     let (path, id, secret) = (
         response.uri_path,
         response.access_key_id,
@@ -322,8 +313,7 @@ async fn remove_credential(
         store: store.to_owned(),
         access_key_id: access_key_id.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).remove_proxy_credential(request).await;
-    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    session.admin(TIMEOUT)?.call(request).await?;
     output::done(
         session.format(),
         &format!("credential {access_key_id} of {store} is removed"),

@@ -1,5 +1,5 @@
-//! Carries the calls of the gRPC clients over the AWS API, signed with an access key. Every key command therefore works
-//! without a caller certificate.
+//! Carries gRPC calls over the AWS API, signed with an access key. Every key command therefore works without a
+//! caller certificate.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, DeleteAccessKeyRequest,
     ListAccessKeysRequest, SetAccessKeyStatusRequest,
@@ -16,7 +15,6 @@ use zeroize::Zeroizing;
 use super::accounts::with_regions;
 use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
 use crate::confirm::{confirm, is_interactive};
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::pages::{self, Page};
@@ -161,14 +159,13 @@ impl Create {
     /// Creates the access key. On a terminal, a first request that cannot create a user shows whether to ask.
     async fn create(&self, session: &Session) -> Result<CreateAccessKeyResponse, Failure> {
         let connection = session.admin(TIMEOUT)?;
-        let send = async |channel, request| AdminClient::new(channel).create_access_key(request).await;
         let principal = format!("arn:aws:iam::{}:user/{}", self.account_id, self.user);
         if self.existing_user || is_interactive(self.yes) {
             let request = CreateAccessKeyRequest {
                 principal: String::new(),
                 existing_user: Some(principal.clone()),
             };
-            let failure = match connection.call(Repeat::Safe, request, send).await {
+            let failure = match connection.call(request).await {
                 Ok(response) => return Ok(response),
                 Err(
                     failure @ Failure::Service {
@@ -193,7 +190,7 @@ impl Create {
             principal,
             existing_user: None,
         };
-        connection.call(Repeat::Safe, request, send).await
+        connection.call(request).await
     }
 
     fn credentials_file(&self) -> Result<Option<ProfilesFile>, Failure> {
@@ -237,8 +234,7 @@ async fn list(session: &Session, account: Option<&String>, page: &Page) -> Resul
                 marker,
                 account_id: account.cloned(),
             };
-            let send = async |channel, request| AdminClient::new(channel).list_access_keys(request).await;
-            Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(message::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {
@@ -260,8 +256,7 @@ pub(crate) async fn set_status(
         access_key_id: access_key_id.to_owned(),
         enabled,
     };
-    let send = async |channel, request| AdminClient::new(channel).set_access_key_status(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     response.access_key.ok_or(Failure::Incomplete("AccessKey"))
 }
 
@@ -273,8 +268,7 @@ async fn delete(session: &Session, access_key_id: &str, yes: bool) -> Result<(),
     let request = DeleteAccessKeyRequest {
         access_key_id: access_key_id.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).delete_access_key(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     show(
         session,
         &response.access_key.ok_or(Failure::Incomplete("AccessKey"))?,

@@ -1,7 +1,6 @@
 //! `kmsctl accounts`: creates, lists, disables, enables, protects and deletes accounts.
 
 use clap::Subcommand;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     Account, CreateAccountRequest, DeleteAccountRequest, ListAccountsRequest, ProtectAccountRequest,
     SetAccountStatusRequest,
@@ -9,7 +8,6 @@ use kms_proto::admin::v1::{
 use serde_json::{Value, json};
 
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -112,8 +110,7 @@ async fn create(session: &Session, account_id: &str, name: &str) -> Result<(), F
         account_id: account_id.to_owned(),
         name: name.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).create_account(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     show(session, response.account)
 }
 
@@ -122,8 +119,7 @@ async fn list(session: &Session, page: &Page) -> Result<(), Failure> {
     let response = page
         .fetch("Accounts", async |limit, marker| {
             let request = ListAccountsRequest { limit, marker };
-            let send = async |channel, request| AdminClient::new(channel).list_accounts(request).await;
-            Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(message::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {
@@ -145,8 +141,7 @@ pub(crate) async fn set_status(
         account_id: account_id.to_owned(),
         enabled,
     };
-    let send = async |channel, request| AdminClient::new(channel).set_account_status(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     response.account.ok_or(Failure::Incomplete("Account"))
 }
 
@@ -155,8 +150,7 @@ async fn protect(session: &Session, account_id: &str, off: bool) -> Result<(), F
         account_id: account_id.to_owned(),
         off,
     };
-    let send = async |channel, request| AdminClient::new(channel).protect_account(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     output::print(session.format(), &message::of(&response), || {
         match off {
 false => format!("The keys are being copied to {}. `kmsctl status` shows the progress.", response.partners.join(", ")),
@@ -172,8 +166,7 @@ async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Fa
     let request = DeleteAccountRequest {
         account_id: account_id.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).delete_account(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     show(session, response.account)
 }
 

@@ -3,12 +3,11 @@
 mod all_regions;
 
 use clap::Subcommand;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     BlockIdentityRequest, BlockIdentityResponse, ListBlocksRequest, UnblockIdentityRequest,
 };
 
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -101,9 +100,8 @@ impl BlocksCommand {
                 output::done(session.format(), &format!("{who} is no longer blocked"))
             }
             Self::List => {
-                let send = async |channel, request| AdminClient::new(channel).list_blocks(request).await;
                 let connection = session.admin(TIMEOUT)?;
-                let response = connection.call(Repeat::Reads, ListBlocksRequest {}, send).await?;
+                let response = connection.call(ListBlocksRequest {}).await?;
                 let response = message::of(&response);
                 output::print(session.format(), &response, || {
                     let own = output::list(pages::rows(&response, "Blocks"), COLUMNS);
@@ -132,8 +130,7 @@ pub(crate) async fn add(
         reason: reason.to_owned(),
         all_regions,
     };
-    let send = async |channel, request| AdminClient::new(channel).block_identity(request).await;
-    region.call(Repeat::Safe, request, send).await
+    region.call(request).await
 }
 
 /// Removes an identity from the region's deny list.
@@ -142,7 +139,6 @@ pub(crate) async fn remove(region: &Connection, who: &str, lift_partners: bool) 
         who: who.to_owned(),
         lift_partners,
     };
-    let send = async |channel, request| AdminClient::new(channel).unblock_identity(request).await;
-    region.call(Repeat::Safe, request, send).await?;
+    region.call(request).await?;
     Ok(())
 }

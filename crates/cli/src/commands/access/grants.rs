@@ -1,13 +1,11 @@
 //! `kmsctl grants`: creates, lists, revokes and retires grants.
 
 use clap::{Args, Subcommand};
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     CreateGrantRequest, GrantConstraints, ListGrantsRequest, ListRetirableGrantsRequest, RetireGrantRequest,
     RevokeGrantRequest,
 };
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -101,8 +99,7 @@ impl GrantsCommand {
                     grant_id: grant_id.clone(),
                     dry_run: None,
                 };
-                let send = async |channel, request| KmsClient::new(channel).revoke_grant(request).await;
-                session.kms()?.call(Repeat::Safe, request, send).await?;
+                session.kms()?.call(request).await?;
                 output::done(session.format(), &format!("grant {grant_id} is revoked"))
             }
             Self::Retire { key, grant_id } => {
@@ -111,8 +108,7 @@ impl GrantsCommand {
                     grant_id: Some(grant_id.clone()),
                     ..Default::default()
                 };
-                let send = async |channel, request| KmsClient::new(channel).retire_grant(request).await;
-                session.kms()?.call(Repeat::Safe, request, send).await?;
+                session.kms()?.call(request).await?;
                 output::done(session.format(), &format!("grant {grant_id} is retired"))
             }
         }
@@ -135,8 +131,7 @@ impl Create {
             name: self.name.clone(),
             ..Default::default()
         };
-        let send = async |channel, request| KmsClient::new(channel).create_grant(request).await;
-        let response = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+        let response = json::of(&session.kms()?.call(request).await?);
         output::print(session.format(), &response, || {
             output::record(&response, &[("grant id", "/GrantId")])
         })
@@ -154,8 +149,7 @@ async fn list(session: &Session, key: &str, grantee: Option<&String>, page: &Pag
                 marker,
                 ..Default::default()
             };
-            let send = async |channel, request| KmsClient::new(channel).list_grants(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {
@@ -173,8 +167,7 @@ async fn retirable(session: &Session, principal: &str, page: &Page) -> Result<()
                 limit,
                 marker,
             };
-            let send = async |channel, request| KmsClient::new(channel).list_retirable_grants(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {

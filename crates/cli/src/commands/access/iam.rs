@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use kms_proto::kms::v1::IamRequest;
-use kms_proto::kms::v1::iam_client::IamClient;
 use serde_json::Value;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -61,8 +59,7 @@ pub(crate) async fn call(
 ) -> Result<Value, Failure> {
     let action = action.to_owned();
     let request = IamRequest { action, parameters };
-    let send = async |channel, request| IamClient::new(channel).call(request).await;
-    let response = session.kms()?.call(Repeat::Safe, request, send).await?;
+    let response = session.kms()?.call(request).await?;
     serde_json::from_str(&response.json).map_err(|_| Failure::Incomplete("json"))
 }
 

@@ -6,13 +6,10 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use kms_proto::admin::v1::ResetKeyPolicyRequest;
-use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{GetKeyPolicyRequest, ListKeyPoliciesRequest, PutKeyPolicyRequest};
 
 use crate::commands::access::simulate::Simulate;
 use crate::commands::key_management::keys::read_policy;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::pages::Page;
@@ -73,8 +70,7 @@ impl PolicyCommand {
                     policy: read_policy(Some(file))?.unwrap_or_default(),
                     bypass_policy_lockout_safety_check: bypass_policy_lockout_safety_check.then_some(true),
                 };
-                let send = async |channel, request| KmsClient::new(channel).put_key_policy(request).await;
-                session.kms()?.call(Repeat::Safe, request, send).await?;
+                session.kms()?.call(request).await?;
                 output::done(session.format(), &format!("updated the policy of {key}"))
             }
             Self::Check(check) => check.run(session).await,
@@ -84,8 +80,7 @@ impl PolicyCommand {
                     key_arn: key.clone(),
                     reason: reason.clone(),
                 };
-                let send = async |channel, request| AdminClient::new(channel).reset_key_policy(request).await;
-                session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+                session.admin(TIMEOUT)?.call(request).await?;
                 output::done(
                     session.format(),
                     &format!("{key} now has the default policy, which delegates access to its account"),
@@ -101,8 +96,7 @@ async fn get(session: &Session, key: &str) -> Result<(), Failure> {
         key_id: key.to_owned(),
         policy_name: None,
     };
-    let send = async |channel, request| KmsClient::new(channel).get_key_policy(request).await;
-    let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+    let response = session.kms()?.call(request).await?;
     match session.format() {
         Format::Json => output::print_text(&output::json_text(&json::of(&response))),
         Format::Table => output::print_text(&response.policy),
@@ -118,8 +112,7 @@ async fn list(session: &Session, key: &str, page: &Page) -> Result<(), Failure> 
                 limit,
                 marker,
             };
-            let send = async |channel, request| KmsClient::new(channel).list_key_policies(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use clap::Args;
 use kms_object_store::{Location, Settings, Store};
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AuditEvent, GetRegionIdentityRequest, ListAuditArchiveRequest, ReadAuditArchiveRequest,
     RegionStatusRequest, RegionStatusResponse,
@@ -22,7 +21,7 @@ use tokio::time::timeout;
 use super::checking::{self, Sources, time};
 use super::listing::Listing;
 use super::{ANSWER_BYTES_MAX, LIMIT_REACHED, TIMEOUT};
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Column, Format};
 use crate::session::Session;
@@ -101,13 +100,7 @@ async fn list(connection: &Connection, folder: &str, subfolders: bool) -> Result
         folder: folder.to_owned(),
         subfolders,
     };
-    let send = async |channel, request| {
-        let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        { client }.list_audit_archive(request).await
-    };
-    Ok(Box::pin(connection.call(Repeat::Reads, request, send))
-        .await?
-        .names)
+    Ok(connection.call_large(request, ANSWER_BYTES_MAX).await?.names)
 }
 
 impl Source for Archive {
@@ -135,11 +128,7 @@ impl Source for Archive {
         let request = ReadAuditArchiveRequest {
             paths: paths.to_vec(),
         };
-        let send = async |channel, request| {
-            let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-            { client }.read_audit_archive(request).await
-        };
-        let response = Box::pin(connection.call(Repeat::Reads, request, send)).await?;
+        let response = connection.call_large(request, ANSWER_BYTES_MAX).await?;
         let objects = response.objects.into_iter();
         Ok(objects
             .map(|object| object.problem.map_or(Ok(object.contents), Err))
@@ -153,8 +142,7 @@ impl Archive {
         let Self::Region(connection) = self else {
             return Ok(None);
         };
-        let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
-        let status = connection.call(Repeat::Reads, RegionStatusRequest {}, send);
+        let status = connection.call(RegionStatusRequest {});
         Ok(Some(status.await?))
     }
 
@@ -181,8 +169,7 @@ impl Archive {
             )));
         }
         if let (Self::Region(connection), Some(region)) = (self, region) {
-            let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
-            let identity = connection.call(Repeat::Reads, GetRegionIdentityRequest {}, send);
+            let identity = connection.call(GetRegionIdentityRequest {});
             let key = identity.await?.identity.unwrap_or_default().signing_public_key;
             let origin = Origin {
                 region: region.region.clone(),

@@ -8,7 +8,6 @@ use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AcknowledgeAuditTrailLossRequest, GetRegionIdentityRequest, ReadAuditTrailRequest,
     ReadAuditTrailResponse, RegionStatusRequest,
@@ -17,7 +16,7 @@ use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
 use serde_json::{Value, json};
 
 use super::{ANSWER_BYTES_MAX, TIMEOUT};
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::output_file::{cannot_write, start_large};
@@ -108,12 +107,7 @@ pub(super) async fn acknowledge_loss(
             node_id: *node,
             reason: reason.to_owned(),
         };
-        let send = async |channel, request| {
-            AdminClient::new(channel)
-                .acknowledge_audit_trail_loss(request)
-                .await
-        };
-        match connection.call(Repeat::Safe, request, send).await {
+        match connection.call(request).await {
             Err(Failure::ApprovalRequired(requests)) => unapproved.extend(requests),
             result => result.map(drop)?,
         }
@@ -200,14 +194,8 @@ async fn read_all(
     witness: Option<&Verifier>,
     on_line: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Verifier, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
-    let status = connection
-        .call(Repeat::Reads, RegionStatusRequest {}, send)
-        .await?;
-    let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
-    let identity = connection
-        .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
-        .await?;
+    let status = connection.call(RegionStatusRequest {}).await?;
+    let identity = connection.call(GetRegionIdentityRequest {}).await?;
     let key = identity.identity.unwrap_or_default().signing_public_key;
     let key = base16ct::lower::encode_string(&key);
     let mut verifier = Verifier::trusting(&key);
@@ -286,16 +274,8 @@ pub(super) async fn read(
     from: u64,
 ) -> Result<ReadAuditTrailResponse, Failure> {
     let trail = (trail != node_id).then_some(trail);
-    let send = async |channel, request| {
-        let client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        { client }.read_audit_trail(request).await
-    };
     connection
-        .call(
-            Repeat::Reads,
-            ReadAuditTrailRequest { node_id, from, trail },
-            send,
-        )
+        .call_large(ReadAuditTrailRequest { node_id, from, trail }, ANSWER_BYTES_MAX)
         .await
 }
 

@@ -3,13 +3,12 @@
 use std::io;
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{CopyAuditTrailRequest, CopyAuditTrailResponse, RegionStatusRequest};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::TIMEOUT;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output;
 
@@ -32,10 +31,7 @@ impl TrailCopy {
     /// # Errors
     /// When the trail is readable, but no member can store it.
     pub(crate) async fn start(connection: Connection, node_id: u64) -> Result<Option<Self>, Failure> {
-        let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
-        let status = connection
-            .call(Repeat::Reads, RegionStatusRequest {}, send)
-            .await?;
+        let status = connection.call(RegionStatusRequest {}).await?;
         let members: Vec<u64> = status.members.iter().map(|member| member.node_id).collect();
         // RemoveNode explains why these cannot be removed.
         if !members.contains(&node_id) || members.len() == 1 {
@@ -128,8 +124,7 @@ async fn poll(
     connection: &Connection,
     request: CopyAuditTrailRequest,
 ) -> Result<CopyAuditTrailResponse, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).copy_audit_trail(request).await;
-    connection.call(Repeat::Safe, request, send).await
+    connection.call(request).await
 }
 
 fn problem_of(progress: CopyAuditTrailResponse) -> Option<String> {

@@ -14,7 +14,6 @@ use tokio::task::LocalSet;
 
 use super::{check_out, explain, finish, row};
 use crate::commands::region::status::query_node;
-use crate::commands::setup::installation::admin_call;
 use crate::commands::setup::usage;
 use crate::commands::status::in_parallel;
 use crate::connection::Connection;
@@ -139,11 +138,7 @@ async fn query(connection: &Connection) -> Result<Vec<Value>, Failure> {
     // A sealed node reports no health, and an older one lacks GetCertificates.
     let expiries = match status.health {
         Some(health) => health.certificates,
-        None => {
-            admin_call!(connection, Reads, get_certificates, GetCertificatesRequest {})
-                .await?
-                .expiries
-        }
+        None => connection.call(GetCertificatesRequest {}).await?.expiries,
     };
     let mut rows = Vec::new();
     for expiry in expiries {

@@ -15,7 +15,6 @@ use kms_text::count;
 use serde_json::{Value, json};
 
 use super::{check_out, explain, finish, row, seconds_until};
-use crate::commands::setup::installation::admin_call;
 use crate::commands::setup::usage;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -147,7 +146,7 @@ impl Renew {
 impl Run<'_> {
     async fn renew_node(&mut self, node: &Node, connection: &Connection) -> Result<(), Failure> {
         let profiles = self.signer.topology.node_profiles(node);
-        let response = admin_call!(connection, Reads, get_certificates, GetCertificatesRequest {}).await?;
+        let response = connection.call(GetCertificatesRequest {}).await?;
         // Listeners that share a certificate also share its renewal.
         let mut renewals: BTreeMap<Vec<u8>, Certificate> = BTreeMap::new();
         for ListenerCertificate {
@@ -197,7 +196,7 @@ impl Run<'_> {
                     }],
                 };
                 // One listener's broken files must not let the others expire.
-                if let Err(failure) = admin_call!(connection, Safe, install_certificates, request).await {
+                if let Err(failure) = connection.call(request).await {
                     self.errors.push(explain(&node.to_string(), &failure));
                     continue;
                 }

@@ -13,7 +13,6 @@ use serde_json::json;
 use tokio::task::LocalSet;
 
 use super::{SetupFiles, explain};
-use crate::commands::setup::installation::admin_call;
 use crate::commands::setup::usage;
 use crate::commands::status::in_parallel;
 use crate::confirm::confirm;
@@ -171,14 +170,7 @@ async fn send(
     };
     let queries = nodes.iter().map(connect).map(|connection| async move {
         let connection = connection.ok()?;
-        let response = Box::pin(admin_call!(
-            connection,
-            Reads,
-            get_certificates,
-            GetCertificatesRequest {}
-        ))
-        .await
-        .ok()?;
+        let response = connection.call(GetCertificatesRequest {}).await.ok()?;
         Certificate::parse(
             &response
                 .certificates
@@ -204,9 +196,7 @@ async fn send(
         let request = InstallRevocationListsRequest {
             lists: revocation.lists_for(node, &delivery.withheld).map_err(usage)?,
         };
-        calls.push(async move {
-            Box::pin(admin_call!(connection, Safe, install_revocation_lists, request)).await
-        });
+        calls.push(async move { connection.call(request).await });
     }
     for (node, result) in nodes
         .iter()

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
     ListBlocksRequest, ListKmipObjectsRequest, ListWrappingKeysRequest, SearchAuditTrailRequest,
@@ -15,7 +14,7 @@ use crate::commands::audit::{self, checking};
 use crate::commands::recovery::readiness::Readiness;
 use crate::commands::recovery::{council, failback, failover};
 use crate::commands::region::status::connect_to_leader;
-use crate::connection::Repeat;
+use crate::connection::Rpc;
 use crate::failure::Failure;
 use crate::pages::{self, Page};
 use crate::session::Session;
@@ -96,17 +95,9 @@ pub(super) struct Filter {
     to: Option<String>,
 }
 
-/// Makes one call that changes nothing, and converts its response to JSON.
-macro_rules! call {
-    ($session:expr, $method:ident, $request:expr) => {{
-        let send = async |channel, request| AdminClient::new(channel).$method(request).await;
-        message::of(
-            &$session
-                .admin(TIMEOUT)?
-                .call(Repeat::Reads, $request, send)
-                .await?,
-        )
-    }};
+/// Makes one admin call, and returns its response as JSON.
+async fn query(session: &Session, request: impl Rpc) -> Result<Value, Failure> {
+    Ok(message::of(&session.admin(TIMEOUT)?.call(request).await?))
 }
 
 impl Read {
@@ -133,15 +124,15 @@ impl Read {
                 let listed = keys.iter().take(LISTED_KEYS_MAX).map(failback::describe_changes);
                 json!({ "Keys": listed.collect::<Vec<_>>(), "Count": keys.len() })
             }
-            Self::WrappingKeys {} => call!(session, list_wrapping_keys, ListWrappingKeysRequest {}),
-            Self::Accounts { marker } => call!(session, list_accounts, ListAccountsRequest { limit, marker }),
+            Self::WrappingKeys {} => query(session, ListWrappingKeysRequest {}).await?,
+            Self::Accounts { marker } => query(session, ListAccountsRequest { limit, marker }).await?,
             Self::AccessKeys { account_id, marker } => {
                 let request = ListAccessKeysRequest {
                     limit,
                     marker,
                     account_id,
                 };
-                call!(session, list_access_keys, request)
+                query(session, request).await?
             }
             Self::KmipObjects {
                 account_id,
@@ -155,9 +146,9 @@ impl Read {
                     scope,
                     only_problems: false,
                 };
-                call!(session, list_kmip_objects, request)
+                query(session, request).await?
             }
-            Self::Blocks {} => call!(session, list_blocks, ListBlocksRequest {}),
+            Self::Blocks {} => query(session, ListBlocksRequest {}).await?,
             Self::SearchAudit { filter, marker } => Box::pin(search(session, *filter, marker)).await?,
             Self::VerifyAudit { witness, without } => {
                 Box::pin(checking::verification_report(session, witness, without)).await?
@@ -182,8 +173,7 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
             limit: Some(1_000),
             marker,
         };
-        let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
-        let page = connection.call(Repeat::Reads, request, send).await?;
+        let page = connection.call(request).await?;
         examined += page.keys.len();
         for key in page.keys.iter().filter(|key| is_wanted(key)) {
             found += 1;
@@ -228,10 +218,8 @@ async fn search(session: &Session, filter: Filter, marker: Option<String>) -> Re
         limit: Some(PAGE_EVENTS),
         marker,
     };
-    let send = async |channel, request| {
-        let client = AdminClient::new(channel).max_decoding_message_size(audit::ANSWER_BYTES_MAX);
-        { client }.search_audit_trail(request).await
-    };
     let connection = session.admin(audit::TIMEOUT)?;
-    Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+    Ok(message::of(
+        &connection.call_large(request, audit::ANSWER_BYTES_MAX).await?,
+    ))
 }

@@ -3,13 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{GenerateDataKeyRequest, GenerateDataKeyWithoutPlaintextRequest};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::blob_output::{Part, Parts};
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::payload::{self, Encoding};
@@ -102,8 +100,7 @@ impl DataKey {
             recipient: None,
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| KmsClient::new(channel).generate_data_key(request).await;
-        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(request).await?;
         let plaintext = Zeroizing::new(std::mem::take(&mut response.plaintext));
         // Write the ciphertext first: if it were lost, data encrypted with this key could never be decrypted.
         self.write_ciphertext(&response.ciphertext_blob)?;
@@ -120,12 +117,7 @@ impl DataKey {
             grant_tokens: self.grant_tokens.clone(),
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| {
-            KmsClient::new(channel)
-                .generate_data_key_without_plaintext(request)
-                .await
-        };
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         self.write_ciphertext(&response.ciphertext_blob)?;
         Ok(json::of(&response))
     }

@@ -4,13 +4,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{GenerateDataKeyPairRequest, GenerateDataKeyPairWithoutPlaintextRequest};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::blob_output::{Part, Parts};
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::key_file::{self, Form};
 use crate::output::Column;
@@ -109,8 +107,7 @@ impl DataKeyPair {
             recipient: None,
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| KmsClient::new(channel).generate_data_key_pair(request).await;
-        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(request).await?;
         let private_key = Zeroizing::new(std::mem::take(&mut response.private_key_plaintext));
         // Write the private key last, so that it is never used unless its encrypted copy was saved.
         self.write_others(&response.private_key_ciphertext_blob, &response.public_key)?;
@@ -126,12 +123,7 @@ impl DataKeyPair {
             grant_tokens: self.grant_tokens.clone(),
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| {
-            KmsClient::new(channel)
-                .generate_data_key_pair_without_plaintext(request)
-                .await
-        };
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         self.write_others(&response.private_key_ciphertext_blob, &response.public_key)?;
         Ok(json::of(&response))
     }

@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::DecapsulateRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
@@ -53,8 +51,7 @@ impl Decapsulate {
             grant_tokens: self.grant_tokens.clone(),
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| KmsClient::new(channel).decapsulate(request).await;
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         blob_output::show_secret(
             session.format(),
             response,

@@ -4,10 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::DecryptRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use zeroize::Zeroizing;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::payload::{self, Encoding};
@@ -68,8 +66,7 @@ impl Decrypt {
             dry_run: self.dry_run.then_some(true),
             dry_run_modifiers: Vec::new(),
         };
-        let send = async |channel, request| KmsClient::new(channel).decrypt(request).await;
-        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(request).await?;
         let to_json = self.out.is_none() && session.format() == Format::Json;
         if to_json {
             return output::print_text(&output::json_text(&json::of(&response)));

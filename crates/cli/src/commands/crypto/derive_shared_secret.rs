@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::DeriveSharedSecretRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::Encoding;
 use crate::session::Session;
@@ -52,8 +50,7 @@ impl DeriveSharedSecret {
             dry_run: self.dry_run.then_some(true),
             recipient: None,
         };
-        let send = async |channel, request| KmsClient::new(channel).derive_shared_secret(request).await;
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         blob_output::show_secret(
             session.format(),
             response,

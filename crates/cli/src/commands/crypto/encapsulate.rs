@@ -4,11 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::EncapsulateRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use zeroize::Zeroizing;
 
 use crate::blob_output::{Part, Parts};
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::json;
 use crate::output::Column;
@@ -60,8 +58,7 @@ impl Encapsulate {
             grant_tokens: self.grant_tokens.clone(),
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| KmsClient::new(channel).encapsulate(request).await;
-        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(request).await?;
         let secret = Zeroizing::new(std::mem::take(&mut response.shared_secret));
         // Write the encapsulation first: without it, the other party cannot recover the secret.
         if let Some(path) = &self.ciphertext_out {

@@ -3,10 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{GenerateMacRequest, VerifyMacRequest};
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
@@ -103,8 +101,7 @@ async fn generate(session: &Session, arguments: &GenerateMac) -> Result<(), Fail
         grant_tokens: grant_tokens.clone(),
         dry_run: arguments.dry_run.then_some(true),
     };
-    let send = async |channel, request| KmsClient::new(channel).generate_mac(request).await;
-    let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+    let response = session.kms()?.call(request).await?;
     let write = |out: Option<&_>| payload::write_blob(out, &response.mac, Encoding::new(arguments.raw));
     blob_output::show_blob(
         session.format(),
@@ -131,8 +128,7 @@ async fn verify(session: &Session, arguments: &VerifyMac) -> Result<(), Failure>
         grant_tokens: grant_tokens.clone(),
         dry_run: arguments.dry_run.then_some(true),
     };
-    let send = async |channel, request| KmsClient::new(channel).verify_mac(request).await;
-    let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+    let response = session.kms()?.call(request).await?;
     // The service reports an invalid MAC as an error. Still check the flag, so that a script never mistakes
     // an incomplete response for success.
     if !response.mac_valid {

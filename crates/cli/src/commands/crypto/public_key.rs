@@ -4,10 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::GetPublicKeyRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 
 use crate::blob_output;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::key_file::{self, Form};
 use crate::session::Session;
@@ -41,8 +39,7 @@ impl PublicKey {
             key_id: self.key.clone(),
             grant_tokens: self.grant_tokens.clone(),
         };
-        let send = async |channel, request| KmsClient::new(channel).get_public_key(request).await;
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         let write =
             |out: Option<&_>| key_file::write_public_key(out, &response.public_key, Form::new(self.der));
         blob_output::show_blob(

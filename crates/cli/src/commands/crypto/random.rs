@@ -4,11 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::GenerateRandomRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use zeroize::Zeroizing;
 
 use crate::commands::key_stores::optional_id_of;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::payload::{self, Encoding};
@@ -39,8 +37,7 @@ impl Random {
             custom_key_store_id: optional_id_of(session, self.custom_key_store_id.as_deref()).await?,
             recipient: None,
         };
-        let send = async |channel, request| KmsClient::new(channel).generate_random(request).await;
-        let mut response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let mut response = session.kms()?.call(request).await?;
         if self.out.is_none() && session.format() == Format::Json {
             return output::print_text(&output::json_text(&json::of(&response)));
         }

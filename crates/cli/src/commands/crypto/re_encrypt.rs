@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::ReEncryptRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
@@ -74,8 +72,7 @@ impl ReEncrypt {
             dry_run: self.dry_run.then_some(true),
             dry_run_modifiers: Vec::new(),
         };
-        let send = async |channel, request| KmsClient::new(channel).re_encrypt(request).await;
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         let write = |out: Option<&_>| payload::write_blob(out, &response.ciphertext_blob, encoding);
         blob_output::show_blob(
             session.format(),

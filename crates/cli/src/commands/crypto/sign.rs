@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::SignRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
@@ -60,8 +58,7 @@ impl Sign {
             signing_algorithm: self.algorithm.clone(),
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| KmsClient::new(channel).sign(request).await;
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         let write = |out: Option<&_>| payload::write_blob(out, &response.signature, Encoding::new(self.raw));
         blob_output::show_blob(
             session.format(),

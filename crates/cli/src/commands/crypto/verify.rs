@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kms_proto::kms::v1::VerifyRequest;
-use kms_proto::kms::v1::kms_client::KmsClient;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::payload::{self, Encoding};
 use crate::session::Session;
@@ -58,8 +56,7 @@ impl Verify {
             grant_tokens: self.grant_tokens.clone(),
             dry_run: self.dry_run.then_some(true),
         };
-        let send = async |channel, request| KmsClient::new(channel).verify(request).await;
-        let response = session.kms()?.call(Repeat::Reads, request, send).await?;
+        let response = session.kms()?.call(request).await?;
         // The service reports an invalid signature as an error. Still check the flag, so that a script never
         // mistakes an incomplete response for success.
         if !response.signature_valid {

@@ -1,10 +1,8 @@
 //! `kmsctl aliases`: creates, updates, deletes and lists key aliases.
 
 use clap::Subcommand;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{CreateAliasRequest, DeleteAliasRequest, ListAliasesRequest, UpdateAliasRequest};
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -66,12 +64,7 @@ async fn create(session: &Session, alias: &str, key: &str) -> Result<(), Failure
         alias_name: alias.to_owned(),
         target_key_id: key.to_owned(),
     };
-    session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).create_alias(request).await
-        })
-        .await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("created {alias} for key {key}"))
 }
 
@@ -80,12 +73,7 @@ async fn update(session: &Session, alias: &str, key: &str) -> Result<(), Failure
         alias_name: alias.to_owned(),
         target_key_id: key.to_owned(),
     };
-    session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).update_alias(request).await
-        })
-        .await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("{alias} now points to key {key}"))
 }
 
@@ -93,12 +81,7 @@ async fn delete(session: &Session, alias: &str) -> Result<(), Failure> {
     let request = DeleteAliasRequest {
         alias_name: alias.to_owned(),
     };
-    session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).delete_alias(request).await
-        })
-        .await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("deleted {alias}"))
 }
 
@@ -111,8 +94,7 @@ async fn list(session: &Session, key: Option<&String>, page: &Page) -> Result<()
                 limit,
                 marker,
             };
-            let send = async |channel, request| KmsClient::new(channel).list_aliases(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {

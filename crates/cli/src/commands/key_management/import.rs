@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     DeleteImportedKeyMaterialRequest, GetParametersForImportRequest, ImportKeyMaterialRequest,
 };
@@ -11,7 +10,6 @@ use prost_types::Timestamp;
 
 use crate::blob_output::{Part, Parts};
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::key_file::{self, Form};
 use crate::output::Column;
@@ -166,8 +164,7 @@ async fn parameters(session: &Session, arguments: &ImportParameters) -> Result<(
         wrapping_algorithm: arguments.wrapping_algorithm.clone(),
         wrapping_key_spec: arguments.wrapping_key_spec.clone(),
     };
-    let send = async |channel, request| KmsClient::new(channel).get_parameters_for_import(request).await;
-    let response = session.kms()?.call(Repeat::Safe, request, send).await?;
+    let response = session.kms()?.call(request).await?;
     if let Some(path) = &arguments.public_key_out {
         key_file::write_public_key(Some(path), &response.public_key, Form::new(arguments.der))?;
     }
@@ -202,8 +199,7 @@ async fn material(session: &Session, arguments: &ImportMaterial) -> Result<(), F
         key_material_description: arguments.description.clone(),
         key_material_id: arguments.material_id.clone(),
     };
-    let send = async |channel, request| KmsClient::new(channel).import_key_material(request).await;
-    let value = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || output::record(&value, MATERIAL))
 }
 
@@ -226,11 +222,6 @@ async fn delete(session: &Session, arguments: &DeleteMaterial) -> Result<(), Fai
         key_id: key.clone(),
         key_material_id: material_id.clone(),
     };
-    let send = async |channel, request| {
-        KmsClient::new(channel)
-            .delete_imported_key_material(request)
-            .await
-    };
-    let value = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || output::record(&value, MATERIAL))
 }

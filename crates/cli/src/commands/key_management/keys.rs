@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     CancelKeyDeletionRequest, CreateKeyRequest, DescribeKeyResponse, DisableKeyRequest, EnableKeyRequest,
     GetKeyLastUsageRequest, ListKeysRequest, ReplicateKeyRequest, ScheduleKeyDeletionRequest, Tag,
@@ -13,7 +12,6 @@ use serde_json::Value;
 
 use crate::commands::key_stores::optional_id_of;
 use crate::commands::multi_region::wait::describe;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -251,12 +249,7 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
         tags: request.tags.clone(),
         ..Default::default()
     };
-    let mut response = session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).create_key(request).await
-        })
-        .await?;
+    let mut response = session.kms()?.call(request).await?;
     if !arguments.replicas.is_empty() {
         let created = response.key_metadata.ok_or(Failure::Incomplete("KeyMetadata"))?;
         let mut failed = None;
@@ -266,9 +259,8 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
                 replica_region: region.clone(),
                 ..replica.clone()
             };
-            let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
             let connection = session.kms()?.step(region);
-            if let Err(failure) = connection.call(Repeat::Safe, request, send).await {
+            if let Err(failure) = connection.call(request).await {
                 output::print_stderr(&format!(
                     "key {} was created, but replicating it to {region} failed: {failure}",
                     created.key_id
@@ -292,8 +284,7 @@ async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failu
                 marker,
                 ..Default::default()
             };
-            let send = async |channel, request| KmsClient::new(channel).list_keys(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     if details {
@@ -312,8 +303,7 @@ async fn last_usage(session: &Session, key: &str) -> Result<(), Failure> {
     let request = GetKeyLastUsageRequest {
         key_id: key.to_owned(),
     };
-    let send = async |channel, request| KmsClient::new(channel).get_key_last_usage(request).await;
-    let value = json::of(&session.kms()?.call(Repeat::Reads, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || last_usage_table(&value))
 }
 
@@ -333,12 +323,7 @@ async fn enable(session: &Session, key: &str) -> Result<(), Failure> {
     let request = EnableKeyRequest {
         key_id: key.to_owned(),
     };
-    session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).enable_key(request).await
-        })
-        .await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("{key} is enabled"))
 }
 
@@ -346,12 +331,7 @@ async fn disable(session: &Session, key: &str) -> Result<(), Failure> {
     let request = DisableKeyRequest {
         key_id: key.to_owned(),
     };
-    session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).disable_key(request).await
-        })
-        .await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("{key} is disabled"))
 }
 
@@ -360,8 +340,7 @@ async fn update_description(session: &Session, key: &str, description: &str) -> 
         key_id: key.to_owned(),
         description: description.to_owned(),
     };
-    let send = async |channel, request| KmsClient::new(channel).update_key_description(request).await;
-    session.kms()?.call(Repeat::Safe, request, send).await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("updated the description of {key}"))
 }
 
@@ -370,8 +349,7 @@ async fn schedule_deletion(session: &Session, key: &str, days: Option<i32>) -> R
         key_id: key.to_owned(),
         pending_window_in_days: days,
     };
-    let send = async |channel, request| KmsClient::new(channel).schedule_key_deletion(request).await;
-    let value = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || {
         let lines = [
             ("key", "/KeyId"),
@@ -387,8 +365,7 @@ async fn cancel_deletion(session: &Session, key: &str) -> Result<(), Failure> {
     let request = CancelKeyDeletionRequest {
         key_id: key.to_owned(),
     };
-    let send = async |channel, request| KmsClient::new(channel).cancel_key_deletion(request).await;
-    let value = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || {
         format!("cancelled the deletion of {key}; the key is disabled")
     })

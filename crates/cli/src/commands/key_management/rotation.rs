@@ -1,13 +1,11 @@
 //! `kmsctl rotation`: automatic and on-demand rotation of key material.
 
 use clap::Subcommand;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     DisableKeyRotationRequest, EnableKeyRotationRequest, GetKeyRotationStatusRequest,
     ListKeyRotationsRequest, RotateKeyOnDemandRequest,
 };
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -91,8 +89,7 @@ async fn enable(session: &Session, key: &str, days: Option<i32>) -> Result<(), F
         key_id: key.to_owned(),
         rotation_period_in_days: days,
     };
-    let send = async |channel, request| KmsClient::new(channel).enable_key_rotation(request).await;
-    session.kms()?.call(Repeat::Safe, request, send).await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("enabled automatic rotation of {key}"))
 }
 
@@ -100,8 +97,7 @@ async fn disable(session: &Session, key: &str) -> Result<(), Failure> {
     let request = DisableKeyRotationRequest {
         key_id: key.to_owned(),
     };
-    let send = async |channel, request| KmsClient::new(channel).disable_key_rotation(request).await;
-    session.kms()?.call(Repeat::Safe, request, send).await?;
+    session.kms()?.call(request).await?;
     output::done(session.format(), &format!("disabled automatic rotation of {key}"))
 }
 
@@ -109,8 +105,7 @@ async fn status(session: &Session, key: &str) -> Result<(), Failure> {
     let request = GetKeyRotationStatusRequest {
         key_id: key.to_owned(),
     };
-    let send = async |channel, request| KmsClient::new(channel).get_key_rotation_status(request).await;
-    let value = json::of(&session.kms()?.call(Repeat::Reads, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || output::record(&value, STATUS))
 }
 
@@ -118,8 +113,7 @@ async fn rotate_now(session: &Session, key: &str) -> Result<(), Failure> {
     let request = RotateKeyOnDemandRequest {
         key_id: key.to_owned(),
     };
-    let send = async |channel, request| KmsClient::new(channel).rotate_key_on_demand(request).await;
-    let value = json::of(&session.kms()?.call(Repeat::Safe, request, send).await?);
+    let value = json::of(&session.kms()?.call(request).await?);
     output::print(session.format(), &value, || {
         format!("the rotation of {key} has started")
     })
@@ -135,8 +129,7 @@ async fn list(session: &Session, key: &str, all_materials: bool, page: &Page) ->
                 limit,
                 marker,
             };
-            let send = async |channel, request| KmsClient::new(channel).list_key_rotations(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {

@@ -1,11 +1,9 @@
 //! `kmsctl tags`: tags of keys.
 
 use clap::Subcommand;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{ListResourceTagsRequest, Tag, TagResourceRequest, UntagResourceRequest};
 use kms_text::count;
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::pages::{self, Page};
 use crate::session::Session;
@@ -54,12 +52,7 @@ async fn add(session: &Session, key: &str, tags: &[Tag]) -> Result<(), Failure> 
         key_id: key.to_owned(),
         tags: tags.to_vec(),
     };
-    session
-        .kms()?
-        .call(Repeat::Safe, request, async |channel, request| {
-            KmsClient::new(channel).tag_resource(request).await
-        })
-        .await?;
+    session.kms()?.call(request).await?;
     output::done(
         session.format(),
         &format!("set {} on {key}", count(tags.len(), "tag")),
@@ -71,8 +64,7 @@ async fn remove(session: &Session, key: &str, tag_keys: &[String]) -> Result<(),
         key_id: key.to_owned(),
         tag_keys: tag_keys.to_vec(),
     };
-    let send = async |channel, request| KmsClient::new(channel).untag_resource(request).await;
-    session.kms()?.call(Repeat::Safe, request, send).await?;
+    session.kms()?.call(request).await?;
     output::done(
         session.format(),
         &format!("removed {} from {key}", count(tag_keys.len(), "tag")),
@@ -88,8 +80,7 @@ async fn list(session: &Session, key: &str, page: &Page) -> Result<(), Failure> 
                 limit,
                 marker,
             };
-            let send = async |channel, request| KmsClient::new(channel).list_resource_tags(request).await;
-            Ok(json::of(&connection.call(Repeat::Reads, request, send).await?))
+            Ok(json::of(&connection.call(request).await?))
         })
         .await?;
     output::print(session.format(), &response, || {

@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use kms_proto::admin::v1::ListRestoredHsmKeysRequest;
-use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{ConnectCustomKeyStoreRequest, CustomKeyStoresListEntry};
 use kms_text::count;
 
 use super::{describe, print};
 use crate::commands::multi_region::wait::until;
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
 
@@ -61,8 +58,7 @@ impl Connect {
         let request = ConnectCustomKeyStoreRequest {
             custom_key_store_id: id.clone(),
         };
-        let send = async |channel, request| KmsClient::new(channel).connect_custom_key_store(request).await;
-        connection.call(Repeat::Safe, request, send).await?;
+        connection.call(request).await?;
         let check = async || match describe(&connection, id).await? {
             store if self.no_wait || store.connection_state != "CONNECTING" => Ok(store),
             _ => Err(Failure::NotYet("it is still CONNECTING".to_owned())),
@@ -93,12 +89,7 @@ async fn restored_keys(session: &Session, id: &str) -> Result<Vec<String>, Failu
     let request = ListRestoredHsmKeysRequest {
         key_store: id.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).list_restored_hsm_keys(request).await;
-    let keys = session
-        .admin(TIMEOUT)?
-        .call(Repeat::Reads, request, send)
-        .await?
-        .keys;
+    let keys = session.admin(TIMEOUT)?.call(request).await?.keys;
     let lines = keys.iter().map(|key| {
         let note = if key.pending_deletion {
             " (pending deletion)"

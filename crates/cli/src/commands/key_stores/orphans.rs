@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{ListOrphanedObjectsRequest, ListOrphanedObjectsResponse};
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;
@@ -39,8 +37,7 @@ impl Orphans {
         let request = ListOrphanedObjectsRequest {
             key_store: self.key_store.clone(),
         };
-        let send = async |channel, request| AdminClient::new(channel).list_orphaned_objects(request).await;
-        let response = session.admin(TIMEOUT)?.call(Repeat::Reads, request, send).await?;
+        let response = session.admin(TIMEOUT)?.call(request).await?;
         for problem in &response.not_searched {
             output::print_stderr(&format!("warning: the list is incomplete: {problem}"));
         }

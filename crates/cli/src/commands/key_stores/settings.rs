@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     CreateCustomKeyStoreRequest, UpdateCustomKeyStoreRequest, XksProxyAuthenticationCredential,
 };
@@ -12,7 +11,6 @@ use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::id_of;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::input::{KEY_STORE_SECRET, TRUST_ANCHOR};
 use crate::session::Session;
@@ -132,8 +130,7 @@ impl Create {
             request.xks_proxy_uri_path = Some(path);
             request.xks_proxy_authentication_credential = Some(credential);
         }
-        let send = async |channel, request| KmsClient::new(channel).create_custom_key_store(request).await;
-        let response = connection.call(Repeat::Safe, request, send).await?;
+        let response = connection.call(request).await?;
         output::print(session.format(), &json::of(&response), || {
             let id = &response.custom_key_store_id;
             format!("created key store {id}; connect it with `kmsctl key-stores connect {id}`")
@@ -158,8 +155,7 @@ impl Update {
             xks_proxy_authentication_credential: credential,
             ..Default::default()
         };
-        let send = async |channel, request| KmsClient::new(channel).update_custom_key_store(request).await;
-        connection.call(Repeat::Safe, request, send).await?;
+        connection.call(request).await?;
         output::done(session.format(), &format!("updated {}", self.key_store))
     }
 }

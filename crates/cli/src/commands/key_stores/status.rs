@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{KeyStoreHealth, ListRestoredHsmKeysRequest, ListRestoredHsmKeysResponse};
 use kms_text::count;
 use serde_json::{Value, json};
@@ -11,7 +10,6 @@ use tokio::task::LocalSet;
 
 use crate::commands::region::status::query_node;
 use crate::commands::status::in_parallel;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -130,8 +128,7 @@ async fn restored_keys(session: &Session, id: &str) -> Result<Option<ListRestore
     let request = ListRestoredHsmKeysRequest {
         key_store: id.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).list_restored_hsm_keys(request).await;
-    let response = session.admin(TIMEOUT)?.call(Repeat::Reads, request, send).await;
+    let response = session.admin(TIMEOUT)?.call(request).await;
     if let Err(failure) = &response {
         output::print_stderr(&format!(
             "warning: cannot list the restored keys of {id}: {failure}"

@@ -12,7 +12,6 @@ use serde_json::json;
 use super::TIMEOUT;
 use crate::commands::certificates::check_out;
 use crate::commands::region::status::query_node;
-use crate::commands::setup::installation::admin_call;
 use crate::commands::setup::usage;
 use crate::failure::Failure;
 use crate::output::{self, Column};
@@ -100,7 +99,7 @@ impl Add {
             scope: self.scope.clone(),
             user_name: self.user.clone(),
         };
-        let added = admin_call!(admin, Safe, add_kmip_client, request).await?;
+        let added = admin.call(request).await?;
         let issued = client.issue(&added.uri).map_err(|error| {
             Failure::PartlyDone(format!("{error:#}\nFix this and run the command again."))
         })?;

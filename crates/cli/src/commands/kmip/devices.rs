@@ -5,7 +5,6 @@ use kms_client::Fingerprint;
 use kms_proto::admin::v1;
 
 use super::TIMEOUT;
-use crate::commands::setup::installation::admin_call;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::Page;
@@ -58,7 +57,7 @@ impl DevicesCommand {
                     user_name: user.clone(),
                     fingerprint: fingerprint.to_string(),
                 };
-                let response = message::of(&admin_call!(admin, Safe, add_kmip_device, request).await?);
+                let response = message::of(&admin.call(request).await?);
                 output::print(session.format(), &response, || {
                     output::list(std::slice::from_ref(&response["Device"]), COLUMNS)
                 })
@@ -66,9 +65,7 @@ impl DevicesCommand {
             Self::List(page) => {
                 let fetch = async |limit: Option<i32>, marker| {
                     let request = v1::ListKmipDevicesRequest { limit, marker };
-                    Ok(message::of(
-                        &admin_call!(admin, Reads, list_kmip_devices, request).await?,
-                    ))
+                    Ok(message::of(&admin.call(request).await?))
                 };
                 let response = page.fetch("Devices", fetch).await?;
                 output::print(session.format(), &response, || {
@@ -79,7 +76,7 @@ impl DevicesCommand {
                 let request = v1::RemoveKmipDeviceRequest {
                     fingerprint: fingerprint.to_string(),
                 };
-                admin_call!(admin, Safe, remove_kmip_device, request).await?;
+                admin.call(request).await?;
                 output::done(
                     session.format(),
                     "Removed the device. Its user and its objects remain.",

@@ -10,7 +10,6 @@ use sha2::{Digest, Sha256};
 
 use super::plan::{Plan, PlannedKey};
 use super::{Progress, previous_services};
-use crate::commands::setup::installation::admin_call;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -102,7 +101,7 @@ async fn send(admin: &Connection, plan: &Plan, dry_run: bool) -> Result<AdoptKey
             dry_run,
             ..batch
         };
-        let response = admin_call!(admin, Safe, adopt_keys, request).await?;
+        let response = admin.call(request).await?;
         all.adopted_key_arns.extend(response.adopted_key_arns);
         all.existing_key_arns.extend(response.existing_key_arns);
         all.deleted_key_arns.extend(response.deleted_key_arns);

@@ -5,7 +5,6 @@ use kms_text::count;
 use serde_json::json;
 
 use super::previous_services;
-use crate::commands::setup::installation::admin_call;
 use crate::failure::Failure;
 use crate::output::{self, Column};
 use crate::pages::{self, Page};
@@ -22,9 +21,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let admin = session.admin(TIMEOUT)?;
     let fetch = async |limit, marker| {
         let request = ListAdoptedKeysRequest { limit, marker };
-        Ok(crate::json::of(
-            &admin_call!(admin, Reads, list_adopted_keys, request).await?,
-        ))
+        Ok(crate::json::of(&admin.call(request).await?))
     };
     let mut report = Page::ALL.fetch("Keys", fetch).await?;
     let configured = previous_services(&admin).await?;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     CheckApprovalRequest, DescribeReplicationRequest, KeyReplication, LinkKeyRequest,
 };
@@ -12,7 +11,7 @@ use serde_json::json;
 use super::wait::until;
 use crate::commands::approve;
 use crate::confirm::confirm;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Column};
 use crate::session::{Session, TIMEOUT};
@@ -96,8 +95,7 @@ async fn describe_copy(region: &Connection, key: &str) -> Result<KeyReplication,
         key_id: Some(key.to_owned()),
         ..Default::default()
     };
-    let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
-    let copy = region.call(Repeat::Reads, request, send).await?.keys.pop();
+    let copy = region.call(request).await?.keys.pop();
     copy.ok_or_else(|| Failure::Usage(format!("{key} is not a multi-Region key in this region")))
 }
 
@@ -108,9 +106,5 @@ fn link_request(copy: &KeyReplication, unlink: bool) -> Result<LinkKeyRequest, F
 }
 
 async fn set_link(region: &Connection, copy: &KeyReplication, unlink: bool) -> Result<(), Failure> {
-    let send = async |channel, request| AdminClient::new(channel).link_key(request).await;
-    region
-        .call(Repeat::Safe, link_request(copy, unlink)?, send)
-        .await
-        .map(drop)
+    region.call(link_request(copy, unlink)?).await.map(drop)
 }

@@ -1,11 +1,9 @@
 //! `kmsctl promote`: UpdatePrimaryRegion, the planned move of the primary role.
 
 use clap::Args;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{KeyMetadata, UpdatePrimaryRegionRequest};
 
 use crate::commands::multi_region::wait::{OtherRegion, Wait};
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -34,8 +32,7 @@ impl Promote {
             key_id: self.key.clone(),
             primary_region: self.region.clone(),
         };
-        let send = async |channel, request| KmsClient::new(channel).update_primary_region(request).await;
-        connection.call(Repeat::Safe, request, send).await?;
+        connection.call(request).await?;
         let what = format!("the move of the primary to {}", self.region);
         let settled = |key: &KeyMetadata| key.key_state == "Enabled" && primary_region(key) == self.region;
         let waiting = self.wait.for_key(&connection, &self.key, settled, &what);

@@ -3,12 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{KeyMetadata, ReplicateKeyRequest, ReplicateKeyResponse, Tag};
 
 use crate::commands::key_management::keys;
 use crate::commands::multi_region::wait::{OtherRegion, Wait};
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::{json, output, parse};
@@ -58,8 +56,7 @@ impl Replicate {
             description: self.description.clone(),
             tags: self.tags.clone(),
         };
-        let send = async |channel, request| KmsClient::new(channel).replicate_key(request).await;
-        let mut response = match session.kms()?.call(Repeat::Safe, request, send).await {
+        let mut response = match session.kms()?.call(request).await {
             // The request is committed in this region. `--wait` shows whether the replica appears.
             Err(failure) if target.is_some() && failure.is_unconfirmed_change() => {
                 ReplicateKeyResponse::default()

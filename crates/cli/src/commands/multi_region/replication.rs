@@ -1,7 +1,6 @@
 //! `kmsctl replication`: shows and repairs the replication of multi-Region keys.
 
 use clap::Subcommand;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AbandonReplicasRequest, DescribeReplicationRequest, ExcludeReplicasRequest, RemakeReplicasRequest,
 };
@@ -10,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::commands::region::status::connect_to_leader;
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -151,8 +149,7 @@ impl ReplicationCommand {
             region: region.to_owned(),
             key: key.cloned(),
         };
-        let send = async |channel, request| AdminClient::new(channel).exclude_replicas(request).await;
-        let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let response = session.admin(TIMEOUT)?.call(request).await?;
         let value = message::of(&response);
         output::print(session.format(), &value, || {
             let done = match response.excluded {
@@ -170,8 +167,7 @@ impl ReplicationCommand {
 
     async fn abandon(session: &Session, request: AbandonReplicasRequest) -> Result<(), Failure> {
         let region = request.region.clone();
-        let send = async |channel, request| AdminClient::new(channel).abandon_replicas(request).await;
-        let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let response = session.admin(TIMEOUT)?.call(request).await?;
         let value = message::of(&response);
         output::print(session.format(), &value, || {
             let done = match response.abandoned {
@@ -189,8 +185,7 @@ impl ReplicationCommand {
             region: region.to_owned(),
             as_primary,
         };
-        let send = async |channel, request| AdminClient::new(channel).remake_replicas(request).await;
-        let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+        let response = session.admin(TIMEOUT)?.call(request).await?;
         let value = message::of(&response);
         output::print(session.format(), &value, || {
             let done = match response.asked_for {
@@ -217,9 +212,7 @@ impl ReplicationCommand {
                     limit,
                     marker,
                 };
-                let send =
-                    async |channel, request| AdminClient::new(channel).describe_replication(request).await;
-                Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+                Ok(message::of(&connection.call(request).await?))
             })
             .await?;
         output::print(session.format(), &response, || {

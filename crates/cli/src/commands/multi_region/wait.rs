@@ -7,11 +7,10 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{DescribeKeyRequest, KeyMetadata};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::parse;
 use crate::session::Session;
@@ -110,9 +109,7 @@ pub(crate) async fn describe(connection: &Connection, key_id: &str) -> Result<Ke
         grant_tokens: Vec::new(),
     };
     connection
-        .call(Repeat::Reads, request, async |channel, request| {
-            KmsClient::new(channel).describe_key(request).await
-        })
+        .call(request)
         .await?
         .key_metadata
         .ok_or(Failure::Incomplete("KeyMetadata"))

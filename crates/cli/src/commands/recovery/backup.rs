@@ -10,11 +10,9 @@ use std::time::Duration;
 use clap::Subcommand;
 use kms_backup::{Checked, Damage, FRAME_BYTES_MAX, check};
 use kms_object_store::{Download, Location, Patience, Settings};
-use kms_proto::admin::v1::admin_client::AdminClient;
-use kms_proto::admin::v1::{BackupPiece, CreateBackupRequest, RequireBackupRequest, StoreBackupRequest};
+use kms_proto::admin::v1::{RequireBackupRequest, StoreBackupRequest};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use tonic::Streaming;
 
 use crate::confirm::confirm;
 use crate::connection::Repeat;
@@ -130,15 +128,9 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     let file = start_large(out)?;
     let mut writer = kms_backup::PeriodicSyncWriter::new(file.file());
     let connection = session.admin(TIMEOUT)?;
-    let send = async |channel, request| {
-        let client = AdminClient::new(channel).max_decoding_message_size(2 * FRAME_BYTES_MAX);
-        { client }.create_backup(request).await
-    };
-    let mut pieces: Streaming<BackupPiece> = connection
-        .call(Repeat::Reads, CreateBackupRequest {}, send)
-        .await?;
+    let mut pieces = connection.stream_backup(2 * FRAME_BYTES_MAX).await?;
     let broken = |status| Failure::from_status(&status, "the node", "", Repeat::Reads);
-    while let Some(piece) = pieces.message().await.map_err(broken)? {
+    while let Some(piece) = pieces.next().await.map_err(broken)? {
         writer.write_all(&piece.data).map_err(cannot_write(out))?;
     }
     let checked = check_file(file.temporary_path())?;
@@ -148,9 +140,8 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
 
 /// Has a node write a backup to its configured location.
 async fn store(session: &Session) -> Result<(), Failure> {
-    let send = async |channel, request| AdminClient::new(channel).store_backup(request).await;
     let connection = session.admin(STORE_TIMEOUT)?;
-    let stored = connection.call(Repeat::Unsafe, StoreBackupRequest {}, send).await;
+    let stored = connection.call_with(Repeat::Unsafe, StoreBackupRequest {}).await;
     let stored = stored.map_err(|failure| match failure.exit_code() {
         // The general advice for these is to repeat the request id, which has no effect on this call.
         ExitCode::Unavailable if !matches!(failure, Failure::Unreachable { .. }) => {
@@ -172,13 +163,12 @@ async fn require(session: &Session, required: bool, yes: bool) -> Result<(), Fai
     let question =
         "New keys will be used before they are backed up, and can be lost with the region's disks.";
     confirm(question, yes || required)?;
-    let send = async |channel, request| AdminClient::new(channel).require_backup(request).await;
     let connection = session.admin(TIMEOUT)?;
     // Another attempt would wait for the store again, and end in a timeout that hides the reason.
     let repeat = if required { Repeat::Unsafe } else { Repeat::Safe };
     let value = message::of(
         &connection
-            .call(repeat, RequireBackupRequest { required }, send)
+            .call_with(repeat, RequireBackupRequest { required })
             .await?,
     );
     output::print(session.format(), &value, || output::record(&value, REQUIRED))

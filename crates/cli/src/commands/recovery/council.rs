@@ -1,7 +1,6 @@
 //! `kmsctl council`: manages the set of regions that vote on membership and failover.
 
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AdmitToCouncilRequest, Council, DismissFromCouncilRequest, FormCouncilRequest, GetCouncilRequest,
 };
@@ -9,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::refound::Refound;
 use crate::confirm::{confirm, is_interactive};
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -84,8 +83,7 @@ impl CouncilCommand {
                 let request = FormCouncilRequest {
                     reason: why.reason.clone(),
                 };
-                let send = async |channel, request| AdminClient::new(channel).form_council(request).await;
-                connection.call(Repeat::Safe, request, send).await?.council
+                connection.call(request).await?.council
             }
             Self::Status | Self::Refound(_) => get_council(&connection).await?,
             Self::Admit { region, why } => {
@@ -93,8 +91,7 @@ impl CouncilCommand {
                     region: region.clone(),
                     reason: why.reason.clone(),
                 };
-                let send = async |channel, request| AdminClient::new(channel).admit_to_council(request).await;
-                connection.call(Repeat::Safe, request, send).await?.council
+                connection.call(request).await?.council
             }
             Self::Dismiss {
                 region,
@@ -112,9 +109,7 @@ impl CouncilCommand {
                     reason: why.reason.clone(),
                     break_glass: break_glass.clone(),
                 };
-                let send =
-                    async |channel, request| AdminClient::new(channel).dismiss_from_council(request).await;
-                let response = connection.call(Repeat::Safe, request, send).await?;
+                let response = connection.call(request).await?;
                 if let Some(approval) = &response.approval {
                     return output::print(session.format(), &message::of(&response), || {
                         approval_instructions(approval)
@@ -128,11 +123,7 @@ impl CouncilCommand {
 }
 
 pub(crate) async fn get_council(connection: &Connection) -> Result<Option<Council>, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).get_council(request).await;
-    Ok(connection
-        .call(Repeat::Reads, GetCouncilRequest {}, send)
-        .await?
-        .council)
+    Ok(connection.call(GetCouncilRequest {}).await?.council)
 }
 
 fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost: bool) -> String {

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{ListAccountsRequest, PromoteAfterLossRequest};
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     CreateKeyRequest, DecryptRequest, EnableKeyRotationRequest, EncryptRequest, GetKeyRotationStatusRequest,
     ReplicateKeyRequest, ScheduleKeyDeletionRequest,
@@ -47,15 +45,6 @@ const REPORT: &[Column] = &[
     ("time to rejoin (ms)", "/ReturnedAfterMs"),
     ("keys failed back", "/GivenBack"),
 ];
-
-/// Calls one KMS operation on a connection.
-macro_rules! kms {
-    ($region:expr, $method:ident, $request:expr) => {
-        $region.call(Repeat::Safe, $request, async |channel, request| {
-            KmsClient::new(channel).$method(request).await
-        })
-    };
-}
 
 /// Arguments of `kmsctl disaster drill`.
 #[derive(clap::Args, Debug)]
@@ -133,8 +122,7 @@ impl DrillRun<'_> {
         let Drill { lost, to, .. } = self.drill;
         let mut request = Some(ListAccountsRequest::default()).filter(|_| !self.drill.move_accounts);
         while let Some(page_request) = request {
-            let send = async |channel, request| AdminClient::new(channel).list_accounts(request).await;
-            let page = self.admin.call(Repeat::Reads, page_request, send).await?;
+            let page = self.admin.call(page_request).await?;
             if let Some(account) = page.accounts.iter().find(|account| account.home_region == *lost) {
                 return Err(Failure::Usage(format!(
                     "the drill would permanently move the home of account {} from {lost} to {to}: add \
@@ -161,8 +149,7 @@ impl DrillRun<'_> {
             dry_run,
             ..Default::default()
         };
-        let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
-        let response = self.admin.call(Repeat::Unsafe, request, send).await?;
+        let response = self.admin.call_with(Repeat::Unsafe, request).await?;
         let successors = response
             .successors
             .into_iter()
@@ -187,7 +174,7 @@ impl DrillRun<'_> {
                 key_id,
                 rotation_period_in_days,
             };
-            kms!(self.lost, enable_key_rotation, request).await?;
+            self.lost.call(request).await?;
         }
         let started = Instant::now();
         let (resolution, successors) = self.promote(false).await?;
@@ -239,7 +226,7 @@ impl DrillRun<'_> {
             description: Some(DRILL.to_owned()),
             ..Default::default()
         };
-        let created = kms!(self.lost, create_key, request).await?.key_metadata;
+        let created = self.lost.call(request).await?.key_metadata;
         let key_id = created.ok_or(Failure::Incomplete("KeyMetadata"))?.key_id;
         let ciphertext = self.probes.entry(key_id.clone()).or_default();
         let request = EncryptRequest {
@@ -247,14 +234,14 @@ impl DrillRun<'_> {
             plaintext: key_id.clone().into_bytes(),
             ..Default::default()
         };
-        *ciphertext = kms!(self.lost, encrypt, request).await?.ciphertext_blob;
+        *ciphertext = self.lost.call_with(Repeat::Safe, request).await?.ciphertext_blob;
         let request = ReplicateKeyRequest {
             key_id,
             replica_region: self.drill.to.clone(),
             description: Some(DRILL.to_owned()),
             ..Default::default()
         };
-        kms!(self.lost, replicate_key, request).await.map(drop)
+        self.lost.call(request).await.map(drop)
     }
 
     /// Waits until `region` shows every test key as enabled, with its primary in `primary`.
@@ -287,12 +274,13 @@ impl DrillRun<'_> {
             let request = GetKeyRotationStatusRequest {
                 key_id: key_id.clone(),
             };
-            let rotation = kms!(self.successor, get_key_rotation_status, request).await?;
+            let rotation = self.successor.call_with(Repeat::Safe, request).await?;
             let request = DecryptRequest {
                 ciphertext_blob: Some(ciphertext.clone()),
                 ..Default::default()
             };
-            let decrypts = kms!(self.successor, decrypt, request).await?.plaintext == key_id.as_bytes();
+            let decrypts =
+                self.successor.call_with(Repeat::Safe, request).await?.plaintext == key_id.as_bytes();
             lost += usize::from(!decrypts || rotation.rotation_period_in_days != Some(PERIOD_DAYS));
         }
         Ok(lost)
@@ -307,7 +295,7 @@ impl DrillRun<'_> {
                     key_id: key_id.clone(),
                     pending_window_in_days: Some(DELETED_AFTER_DAYS),
                 };
-                if let Err(failure) = kms!(region, schedule_key_deletion, request).await {
+                if let Err(failure) = region.call(request).await {
                     output::print_stderr(&format!(
                         "note: cannot schedule the deletion of test key {key_id} in {name}: {failure}"
                     ));

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest, SettleLossRequest,
     SettleLossResponse, SettleUndoneChangesRequest, UndoneChanges,
@@ -15,7 +14,7 @@ use serde_json::{Value, json};
 use super::restored_access;
 use crate::commands::multi_region::replication::REFUSED;
 use crate::confirm::{confirm, is_interactive};
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
@@ -115,8 +114,7 @@ pub(crate) async fn fetch(session: &Session, page: &Page) -> Result<Value, Failu
     let connection = session.admin(TIMEOUT)?;
     let fetched = page.fetch("Keys", async |limit, marker| {
         let request = ListUndoneChangesRequest { limit, marker };
-        let send = async |channel, request| AdminClient::new(channel).list_undone_changes(request).await;
-        Ok(message::of(&connection.call(Repeat::Reads, request, send).await?))
+        Ok(message::of(&connection.call(request).await?))
     });
     fetched.await
 }
@@ -171,8 +169,7 @@ pub(crate) async fn settle_keys(
     let mut refused = None;
     for key in all.chain(selection.keys.iter().cloned()) {
         let request = SettleUndoneChangesRequest { key, adopt };
-        let send = async |channel, request| AdminClient::new(channel).settle_undone_changes(request).await;
-        match connection.call(Repeat::Safe, request, send).await {
+        match connection.call(request).await {
             Ok(response) => left.extend(response.left),
             // Continue with the other keys when the service rejects one.
             Err(failure @ Failure::Service { .. }) => {
@@ -227,11 +224,7 @@ pub(crate) async fn settle_split_brain(session: &Session, keep: &str) -> Result<
     let request = SettleLossRequest {
         keep: keep.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).settle_loss(request).await;
-    session
-        .admin(SETTLE_TIMEOUT)?
-        .call(Repeat::Safe, request, send)
-        .await
+    session.admin(SETTLE_TIMEOUT)?.call(request).await
 }
 
 impl Settle {
@@ -301,8 +294,7 @@ pub(crate) async fn give_back(
             region: region.to_owned(),
             marker: sum.next_marker.take(),
         };
-        let send = async |channel, request| AdminClient::new(channel).give_back_keys(request).await;
-        let page = connection.call(Repeat::Safe, request, send).await?;
+        let page = connection.call(request).await?;
         sum.moving += page.moving;
         sum.moved = page.moved.map(|moved| moved + sum.moved.unwrap_or(0));
         sum.unfinished += page.unfinished;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     GetLossesRequest, GetLossesResponse, PromoteAfterLossRequest, PromoteAfterLossResponse,
     ReprieveKeyRequest,
@@ -203,8 +202,7 @@ async fn reprieve(session: &Session, key: &str, reason: &str) -> Result<(), Fail
         key_arn: key.to_owned(),
         reason: reason.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).reprieve_key(request).await;
-    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    session.admin(TIMEOUT)?.call(request).await?;
     let message_text =
         format!("{key} is still pending deletion, but its owner can now run `kmsctl keys cancel-deletion`");
     output::done(session.format(), &message_text)
@@ -236,8 +234,7 @@ pub(crate) async fn promote(
     request: PromoteAfterLossRequest,
 ) -> Result<PromoteAfterLossResponse, Failure> {
     let connection = session.admin(PROMOTION_TIMEOUT)?;
-    let send = async |channel, request| AdminClient::new(channel).promote_after_loss(request).await;
-    connection.call(Repeat::Unsafe, request, send).await
+    connection.call_with(Repeat::Unsafe, request).await
 }
 
 impl Promote {
@@ -304,8 +301,7 @@ impl Promote {
 
 pub(crate) async fn get_losses(session: &Session) -> Result<GetLossesResponse, Failure> {
     let connection = session.admin(Duration::from_secs(20))?;
-    let send = async |channel, request| AdminClient::new(channel).get_losses(request).await;
-    connection.call(Repeat::Reads, GetLossesRequest {}, send).await
+    connection.call(GetLossesRequest {}).await
 }
 
 async fn status(session: &Session) -> Result<(), Failure> {

@@ -4,7 +4,6 @@ mod report;
 
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AccessSample, EvaluateAccessSamplesRequest, EvaluateAccessSamplesResponse, ListAccessSamplesRequest,
     ListAccessSamplesResponse,
@@ -15,7 +14,7 @@ use tonic::Code;
 
 use self::report::Report;
 use crate::commands::migrate::previous_services;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::{output, pages};
@@ -122,11 +121,7 @@ impl Readiness {
             stand_in: self.to.clone(),
             marker,
         };
-        let send = async |channel, request| AdminClient::new(channel).list_access_samples(request).await;
-        region
-            .call(Repeat::Reads, request, send)
-            .await
-            .map_err(explain_old_release)
+        region.call(request).await.map_err(explain_old_release)
     }
 
     async fn evaluate(
@@ -139,12 +134,8 @@ impl Readiness {
             stand_in: self.to.clone(),
             samples: samples.to_vec(),
         };
-        let send = async |channel, request| {
-            let mut client = AdminClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-            client.evaluate_access_samples(request).await
-        };
         region
-            .call(Repeat::Reads, request, send)
+            .call_large(request, RESPONSE_BYTES_MAX)
             .await
             .map_err(explain_old_release)
     }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{RefoundCouncilRequest, RefoundCouncilResponse};
 
 use crate::commands::recovery::council::approval_instructions;
@@ -70,9 +69,8 @@ impl Refound {
             without: self.without.clone(),
             successor: self.to.clone(),
         };
-        let send = async |channel, request| AdminClient::new(channel).refound_council(request).await;
         let connection = session.admin(REFOUND_TIMEOUT)?;
-        let response = connection.call(Repeat::Unsafe, request, send).await?;
+        let response = connection.call_with(Repeat::Unsafe, request).await?;
         let value = message::of(&response);
         output::print(session.format(), &value, || {
             let regions = output::list(pages::rows(&value, "Regions"), REGIONS);

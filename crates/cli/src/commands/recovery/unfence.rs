@@ -1,6 +1,5 @@
 //! `kmsctl region unfence`: lets a restored region use its keys again.
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{LiftFenceRequest, LiftFenceResponse};
 use kms_text::count;
 use serde_json::{Value, json};
@@ -9,7 +8,6 @@ use crate::commands::audit::revocations::Revocations;
 use crate::commands::recovery::council::approval_instructions;
 use crate::commands::recovery::restored_access::report;
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -85,8 +83,7 @@ impl Unfence {
             dry_run,
             break_glass: self.break_glass.clone(),
         };
-        let send = async |channel, request| AdminClient::new(channel).lift_fence(request).await;
-        session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await
+        session.admin(TIMEOUT)?.call(request).await
     }
 }
 

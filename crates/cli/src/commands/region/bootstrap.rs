@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{BootstrapRequest, BootstrapResponse, NodeAddress};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -215,8 +214,7 @@ async fn send(
         region: region.to_owned(),
         members,
     };
-    let send = async |channel, request| AdminClient::new(channel).bootstrap(request).await;
-    admin.call(Repeat::Unsafe, request, send).await
+    admin.call_with(Repeat::Unsafe, request).await
 }
 
 /// Validates the account's id before the region is created, which cannot be undone.

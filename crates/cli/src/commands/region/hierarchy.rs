@@ -3,14 +3,12 @@
 pub(in crate::commands) mod progress;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     EndSessionsRequest, KeyHierarchy, RotateWrappingKeyRequest, ScheduleWrappingKeyRotationRequest,
 };
 
 use crate::commands::seal::rotate::RootKeyOptions;
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::print_stderr;
 use crate::session::Session;
@@ -52,18 +50,7 @@ impl RotateWrappingKey {
             let request = ScheduleWrappingKeyRotationRequest {
                 period_days: self.every_days.unwrap_or(0),
             };
-            let send = async |channel, request| {
-                AdminClient::new(channel)
-                    .schedule_wrapping_key_rotation(request)
-                    .await
-            };
-            return print(
-                session,
-                &session
-                    .admin(CALL_TIMEOUT)?
-                    .call(Repeat::Safe, request, send)
-                    .await?,
-            );
+            return print(session, &session.admin(CALL_TIMEOUT)?.call(request).await?);
         }
         if self.end_sessions {
             confirm(END_SESSIONS, self.yes)?;
@@ -194,17 +181,13 @@ pub(super) async fn show(session: &Session) -> Result<(), Failure> {
 }
 
 async fn rotate(session: &Session, destroy: bool) -> Result<KeyHierarchy, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).rotate_wrapping_key(request).await;
     let connection = session.admin(CALL_TIMEOUT)?.step("rotate");
-    let keys = connection
-        .call(Repeat::Safe, RotateWrappingKeyRequest { destroy }, send)
-        .await?;
+    let keys = connection.call(RotateWrappingKeyRequest { destroy }).await?;
     print_stderr(&format!("Wrapping key {} is now current.", keys.wrapping_key_id));
     Ok(keys)
 }
 
 async fn request_end_of_sessions(session: &Session) -> Result<KeyHierarchy, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).end_sessions(request).await;
     let connection = session.admin(CALL_TIMEOUT)?.step("end-sessions");
-    connection.call(Repeat::Safe, EndSessionsRequest {}, send).await
+    connection.call(EndSessionsRequest {}).await
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     AddNodeRequest, ListWrappingKeysRequest, NodeAddress, RaiseFeatureLevelRequest, RemoveNodeRequest,
     SetNodeAddressRequest, TransferLeaderRequest, TriggerSnapshotRequest,
@@ -57,11 +56,10 @@ pub(super) async fn add(session: &Session, node: &NodeAddress) -> Result<(), Fai
     let request = AddNodeRequest {
         node: Some(node.clone()),
     };
-    let send = async |channel, request| AdminClient::new(channel).add_node(request).await;
     let value = message::of(
         &session
             .admin(LONG_TIMEOUT)?
-            .call(Repeat::Unsafe, request, send)
+            .call_with(Repeat::Unsafe, request)
             .await?,
     );
     print_members(session, &value)
@@ -72,14 +70,8 @@ pub(super) async fn set_address(session: &Session, node: &NodeAddress) -> Result
     let request = SetNodeAddressRequest {
         node: Some(node.clone()),
     };
-    let send = async |channel, request| AdminClient::new(channel).set_node_address(request).await;
     // The call is idempotent.
-    let value = message::of(
-        &session
-            .admin(LONG_TIMEOUT)?
-            .call(Repeat::Safe, request, send)
-            .await?,
-    );
+    let value = message::of(&session.admin(LONG_TIMEOUT)?.call(request).await?);
     print_members(session, &value)
 }
 
@@ -93,11 +85,10 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
     require_serving_node(session).await?;
     let copy = TrailCopy::start(session.admin(audit::TIMEOUT)?, node_id).await?;
     let request = RemoveNodeRequest { node_id };
-    let send = async |channel, request| AdminClient::new(channel).remove_node(request).await;
     let value = message::of(
         &session
             .admin(LONG_TIMEOUT)?
-            .call(Repeat::Unsafe, request, send)
+            .call_with(Repeat::Unsafe, request)
             .await?,
     );
     if let Some(copy) = copy {
@@ -116,9 +107,8 @@ pub(super) async fn raise_feature_level(
         !is_interactive(yes),
     )?;
     let request = RaiseFeatureLevelRequest { feature_level };
-    let send = async |channel, request| AdminClient::new(channel).raise_feature_level(request).await;
     // The call is idempotent: raising to the current level changes nothing.
-    let response = session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     if feature_level.is_none() {
         let nodes = status::query_all_nodes(session.admin(TIMEOUT)?).await;
         let newest = nodes
@@ -139,13 +129,7 @@ pub(super) async fn raise_feature_level(
 
 pub(super) async fn transfer_leader(session: &Session, target_node_id: Option<u64>) -> Result<(), Failure> {
     let request = TransferLeaderRequest { target_node_id };
-    let send = async |channel, request| AdminClient::new(channel).transfer_leader(request).await;
-    let value = message::of(
-        &session
-            .admin(TIMEOUT)?
-            .call(Repeat::Unsafe, request, send)
-            .await?,
-    );
+    let value = message::of(&session.admin(TIMEOUT)?.call_with(Repeat::Unsafe, request).await?);
     output::print(session.format(), &value, || {
         output::record(&value, &[("leader", "/LeaderId")])
     })
@@ -159,11 +143,7 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
     let mut failed = None;
     let mut done = 0;
     for (url, connection) in session.admin(LONG_TIMEOUT)?.split() {
-        let send = async |channel, request| AdminClient::new(channel).trigger_snapshot(request).await;
-        match connection
-            .call(Repeat::Safe, TriggerSnapshotRequest {}, send)
-            .await
-        {
+        match connection.call(TriggerSnapshotRequest {}).await {
             Ok(response) => {
                 let mut row = message::of(&response);
                 row["Endpoint"] = json!(url);
@@ -196,11 +176,7 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn wrapping_keys(session: &Session) -> Result<(), Failure> {
-    let send = async |channel, request| AdminClient::new(channel).list_wrapping_keys(request).await;
-    let response = session
-        .admin(TIMEOUT)?
-        .call(Repeat::Reads, ListWrappingKeysRequest {}, send)
-        .await?;
+    let response = session.admin(TIMEOUT)?.call(ListWrappingKeysRequest {}).await?;
     let value = message::of(&response);
     output::print(session.format(), &value, || {
         let columns = [

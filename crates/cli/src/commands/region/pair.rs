@@ -3,7 +3,6 @@
 
 use std::fmt::Write as _;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     CheckApprovalRequest, GetRegionIdentityRequest, GetRegionIdentityResponse, ListRegionPairsRequest,
     PairRegionRequest, PairRegionResponse, RegionGreeting, RegionIdentity, UnpairRegionRequest,
@@ -14,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::narrow;
 use crate::commands::approve;
 use crate::confirm::confirm;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
@@ -74,8 +73,7 @@ pub(super) async fn unpair(session: &Session, region: &str, yes: bool) -> Result
     let request = UnpairRegionRequest {
         region: region.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).unpair_region(request).await;
-    session.admin(TIMEOUT)?.call(Repeat::Safe, request, send).await?;
+    session.admin(TIMEOUT)?.call(request).await?;
     output::done(session.format(), &format!("{region} is no longer a peer"))
 }
 
@@ -86,11 +84,7 @@ pub(super) async fn identity(session: &Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
-    let send = async |channel, request| AdminClient::new(channel).list_region_pairs(request).await;
-    let response = session
-        .admin(TIMEOUT)?
-        .call(Repeat::Reads, ListRegionPairsRequest {}, send)
-        .await?;
+    let response = session.admin(TIMEOUT)?.call(ListRegionPairsRequest {}).await?;
     output::print(session.format(), &message::of(&response), || {
         let rows: Vec<Value> = response
             .pairs
@@ -142,10 +136,7 @@ fn format_last_response(greeting: &RegionGreeting) -> String {
 }
 
 async fn fetch_identity(connection: &Connection) -> Result<GetRegionIdentityResponse, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).get_region_identity(request).await;
-    connection
-        .call(Repeat::Reads, GetRegionIdentityRequest {}, send)
-        .await
+    connection.call(GetRegionIdentityRequest {}).await
 }
 
 fn pair_request(peer: &GetRegionIdentityResponse, pinned_only: bool) -> PairRegionRequest {
@@ -162,8 +153,7 @@ async fn pin(
     pinned_only: bool,
 ) -> Result<PairRegionResponse, Failure> {
     let request = pair_request(response, pinned_only);
-    let send = async |channel, request| AdminClient::new(channel).pair_region(request).await;
-    let paired = connection.call(Repeat::Safe, request, send).await?;
+    let paired = connection.call(request).await?;
     if pinned_only && paired.pair.as_ref().is_none_or(|pair| !pair.pinned_only) {
         return Err(Failure::Usage(
             "the identity was pinned, but the node's version ignores --pinned-only: upgrade the region and \

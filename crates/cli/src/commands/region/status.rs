@@ -1,13 +1,12 @@
 //! `kmsctl region status`: queries every node of one region, and shows what each reports about itself.
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
 use serde_json::{Value, json};
 use tokio::task::LocalSet;
 
 use super::narrow;
 use crate::commands::status::in_parallel;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -172,8 +171,7 @@ pub(super) async fn query_all_nodes(connection: Connection) -> Vec<(String, Resu
 pub(in crate::commands) async fn query_node(
     connection: &Connection,
 ) -> Result<RegionStatusResponse, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
-    connection.call(Repeat::Reads, RegionStatusRequest {}, send).await
+    connection.call(RegionStatusRequest {}).await
 }
 
 /// Returns a connection to the leader's admin listener, for queries that only the leader can answer in full.

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{AddSealRequest, CreateSealRequest, CreateSealResponse, SealSecret, SealStatus};
 use kms_seal::{Quorum, SealName, Share, input};
 use zeroize::Zeroizing;
@@ -164,13 +163,11 @@ impl Add {
 type Prepared = (Option<Vec<u8>>, Option<SealSecret>);
 
 async fn create(node: &Node, request: CreateSealRequest) -> Result<CreateSealResponse, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).create_seal(request).await;
-    node.connection.call(Repeat::Reads, request, send).await
+    node.connection.call_with(Repeat::Reads, request).await
 }
 
 async fn add(node: Rc<Node>, request: AddSealRequest) -> Result<String, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).add_seal(request).await;
-    let response = node.connection.call(Repeat::Safe, request, send).await?;
+    let response = node.connection.call(request).await?;
     let SealStatus {
         name,
         provider,

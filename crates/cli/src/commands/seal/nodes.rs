@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     ExportSealsRequest, InstallSealsRequest, NodeSeals, RegionStatusResponse, SealStatus,
 };
@@ -12,7 +11,7 @@ use tokio::task::LocalSet;
 
 use crate::commands::region::status::query_node;
 use crate::commands::status::in_parallel;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::{Session, TIMEOUT};
@@ -54,12 +53,7 @@ impl Node {
     }
 
     pub(super) async fn export_seals(&self) -> Result<Vec<u8>, Failure> {
-        let send = async |channel, request| AdminClient::new(channel).export_seals(request).await;
-        Ok(self
-            .connection
-            .call(Repeat::Reads, ExportSealsRequest {}, send)
-            .await?
-            .seals)
+        Ok(self.connection.call(ExportSealsRequest {}).await?.seals)
     }
 }
 
@@ -150,8 +144,7 @@ impl Nodes {
             seals: source.export_seals().await?,
         };
         for node in &new {
-            let send = async |channel, request| AdminClient::new(channel).install_seals(request).await;
-            node.connection.call(Repeat::Safe, request.clone(), send).await?;
+            node.connection.call(request.clone()).await?;
             output::print_stderr(&format!(
                 "Copied the seals of node {} to node {}.",
                 source.id, node.id

@@ -4,12 +4,10 @@ use std::rc::Rc;
 
 use clap::Args;
 use kms_proto::admin::v1::RemoveSealRequest;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_seal::SealName;
 
 use super::nodes::{Node, Nodes, each, incomplete, report};
 use crate::confirm::confirm;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -109,13 +107,12 @@ impl Remove {
 }
 
 async fn remove(node: Rc<Node>, name: String, dry_run: bool, compromised: bool) -> Result<String, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).remove_seal(request).await;
     let request = RemoveSealRequest {
         name: name.clone(),
         dry_run,
         compromised,
     };
-    let removed = node.connection.call(Repeat::Safe, request, send).await?.removed;
+    let removed = node.connection.call(request).await?.removed;
     Ok(match (removed || node.seal(&name).is_some(), dry_run) {
         (false, _) => format!("has no seal \"{name}\""),
         (true, true) => format!("seal \"{name}\" can be removed"),

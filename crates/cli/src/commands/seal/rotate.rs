@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     BeginRootKeyRotationRequest, BeginRootKeyRotationResponse, CancelRootKeyRotationRequest,
     ConfirmRootKeyRotationRequest, KeyHierarchy, NewPassphrase, RootKeyRotation,
@@ -145,10 +144,9 @@ impl RootKeyOptions {
             let passphrase = passphrase.expose().to_owned();
             request.passphrases.push(NewPassphrase { seal, passphrase });
         }
-        let send = async |channel, request| AdminClient::new(channel).begin_root_key_rotation(request).await;
         let begun = node
             .connection
-            .call(Repeat::Unsafe, request, send)
+            .call_with(Repeat::Unsafe, request)
             .await
             .inspect_err(|failure| {
                 if matches!(failure, Failure::NoResponse { .. }) {
@@ -344,23 +342,17 @@ fn of_key_file(path: &Path) -> Result<ConfirmRootKeyRotationRequest, Failure> {
 }
 
 async fn present(session: &Session, request: ConfirmRootKeyRotationRequest) -> Result<KeyHierarchy, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).confirm_root_key_rotation(request).await;
     let timeout = if request.passphrase.is_some() {
         DERIVATION_TIMEOUT
     } else {
         CALL_TIMEOUT
     };
-    session.admin(timeout)?.call(Repeat::Safe, request, send).await
+    session.admin(timeout)?.call(request).await
 }
 
 async fn cancel(session: &Session, new_key: &str) -> Result<KeyHierarchy, Failure> {
     let request = CancelRootKeyRotationRequest {
         new_root_key_id: new_key.to_owned(),
     };
-    let send = async |channel, request| AdminClient::new(channel).cancel_root_key_rotation(request).await;
-    session
-        .admin(CALL_TIMEOUT)?
-        .step("cancel")
-        .call(Repeat::Safe, request, send)
-        .await
+    session.admin(CALL_TIMEOUT)?.step("cancel").call(request).await
 }

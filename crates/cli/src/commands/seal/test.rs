@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{SealSecret, SealStatus, TestSealRequest};
 use kms_seal::{SealName, input};
 
 use super::nodes::{Node, Nodes, each, report};
 use super::secrets::SecretArgs;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -88,9 +86,5 @@ impl Test {
 
 async fn test(node: Rc<Node>, request: TestSealRequest) -> Result<String, Failure> {
     let opens = format!("seal \"{}\" opens", request.name);
-    let send = async |channel, request| AdminClient::new(channel).test_seal(request).await;
-    node.connection
-        .call(Repeat::Safe, request, send)
-        .await
-        .map(|_| opens)
+    node.connection.call(request).await.map(|_| opens)
 }

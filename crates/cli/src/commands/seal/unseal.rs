@@ -4,14 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse, SealSecret, UnsealRequest};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::nodes::{Node, Nodes, each, incomplete, report};
 use super::secrets::SecretArgs;
 use crate::commands::region::status::query_node;
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -107,9 +105,8 @@ impl Unseal {
 
 /// Submits the secret, and waits until the node has opened its data folder with it.
 async fn unseal(node: Rc<Node>, secret: SealSecret) -> Result<String, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).unseal(request).await;
     let request = UnsealRequest { secret: Some(secret) };
-    let Some(name) = node.connection.call(Repeat::Safe, request, send).await?.name else {
+    let Some(name) = node.connection.call(request).await?.name else {
         return Ok("unsealed meanwhile".to_owned());
     };
     match poll(&node, |seals| !seals.sealed).await {

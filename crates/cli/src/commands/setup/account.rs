@@ -12,10 +12,10 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 use super::aws_files::{AwsFiles, Credentials};
-use super::installation::{Installation, admin_call, ready_if};
+use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::Region;
-use crate::connection::Connection;
+use crate::connection::{Connection, Repeat};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
@@ -146,7 +146,7 @@ async fn create_access_key(
     let attempt = async || {
         delete_unsaved_keys(installation, admin, None).await?;
         // `Unsafe`, because a repeated request would not return the secret.
-        admin_call!(admin, Unsafe, create_access_key, request.clone()).await
+        admin.call_with(Repeat::Unsafe, request.clone()).await
     };
     let response = installation
         .retry("the access key to be created", attempt)
@@ -173,7 +173,7 @@ async fn delete_unsaved_keys(
             let request = DeleteAccessKeyRequest {
                 access_key_id: key.access_key_id,
             };
-            admin_call!(admin, Safe, delete_access_key, request).await?;
+            admin.call(request).await?;
         }
     }
     Ok(())
@@ -222,9 +222,7 @@ async fn wait_for_replication(
             limit: Some(1),
             ..Default::default()
         };
-        let peers = admin_call!(admin, Reads, describe_replication, request)
-            .await?
-            .peers;
+        let peers = admin.call(request).await?.peers;
         ready_if(peers.iter().all(|peer| peer.outbox_depth == 0), String::new)
     };
     match tokio::time::timeout(OUTBOX_WAIT, installation.retry("replication", attempt)).await {
@@ -247,7 +245,7 @@ pub(in crate::commands) async fn create_account(
         account_id: id.to_owned(),
         name: cluster.chars().take(ACCOUNT_NAME_CHARS_MAX).collect(),
     };
-    let response = admin_call!(admin, Safe, create_account, request).await?;
+    let response = admin.call(request).await?;
     response.account.ok_or(Failure::Incomplete("Account"))
 }
 
@@ -257,13 +255,7 @@ pub(in crate::commands) async fn find_account(
 ) -> Result<Option<Account>, Failure> {
     let mut marker = None;
     loop {
-        let page = admin_call!(
-            admin,
-            Reads,
-            list_accounts,
-            ListAccountsRequest { limit: None, marker }
-        )
-        .await?;
+        let page = admin.call(ListAccountsRequest { limit: None, marker }).await?;
         let found = page.accounts.into_iter().find(|account| account.account_id == id);
         marker = page.next_marker;
         if found.is_some() || marker.is_none() {
@@ -281,7 +273,7 @@ async fn list_access_keys(admin: &Connection, account: &str) -> Result<Vec<Acces
             marker,
             account_id: Some(account.to_owned()),
         };
-        let page = admin_call!(admin, Reads, list_access_keys, request).await?;
+        let page = admin.call(request).await?;
         keys.extend(page.access_keys);
         marker = page.next_marker;
         if marker.is_none() {

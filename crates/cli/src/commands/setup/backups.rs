@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use kms_proto::admin::v1::{AdoptBackupStoreRequest, RequireBackupRequest};
 
-use super::installation::{Installation, admin_call};
+use super::installation::Installation;
 use super::report::{Report, Step};
 use super::survey::Region;
+use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
@@ -35,7 +36,7 @@ pub(super) async fn adopt(
             take_over: false,
             dry_run,
         };
-        Box::pin(admin_call!(admin, Unsafe, adopt_backup_store, request)).await
+        admin.call_with(Repeat::Unsafe, request).await
     };
     let adopted = match call(true).await {
         // A node puts its own folder before a relative path, and the server after a bucket.
@@ -85,13 +86,9 @@ pub(super) async fn require(
     }
     let name = &region.name;
     let admin = installation.connect(name, region.nodes.iter().map(|(node, _)| node), TIMEOUT)?;
-    match admin_call!(
-        admin,
-        Unsafe,
-        require_backup,
-        RequireBackupRequest { required: true }
-    )
-    .await
+    match admin
+        .call_with(Repeat::Unsafe, RequireBackupRequest { required: true })
+        .await
     {
         Ok(_) => report.done(
             Step::Backup,

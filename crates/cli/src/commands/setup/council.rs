@@ -2,7 +2,7 @@
 
 use kms_proto::admin::v1::{AdmitToCouncilRequest, Council, FormCouncilRequest, ListRegionPairsRequest};
 
-use super::installation::{Installation, admin_call, ready_if};
+use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{Region, read_council};
 use crate::failure::Failure;
@@ -44,7 +44,7 @@ pub(super) async fn complete(
         let request = FormCouncilRequest {
             reason: REASON.to_owned(),
         };
-        let attempt = async || admin_call!(admin, Safe, form_council, request.clone()).await;
+        let attempt = async || admin.call(request.clone()).await;
         council = installation
             .retry("the council to form", attempt)
             .await?
@@ -74,7 +74,7 @@ pub(super) async fn complete(
             region: name.clone(),
             reason: REASON.to_owned(),
         };
-        let attempt = async || admin_call!(admin, Safe, admit_to_council, request.clone()).await;
+        let attempt = async || admin.call(request.clone()).await;
         let admitted = installation
             .retry(&format!("the council to admit {name}"), attempt)
             .await?;
@@ -108,10 +108,7 @@ async fn wait_for_heartbeats(installation: &Installation, regions: &[Region]) ->
     for region in regions {
         let admin = &region.live()?.admin;
         let attempt = async || {
-            for pair in admin_call!(admin, Reads, list_region_pairs, ListRegionPairsRequest {})
-                .await?
-                .pairs
-            {
+            for pair in admin.call(ListRegionPairsRequest {}).await?.pairs {
                 let heartbeat = pair.greeting.unwrap_or_default();
                 ready_if(
                     heartbeat.last_heard_at.is_some() && heartbeat.problem.is_none(),

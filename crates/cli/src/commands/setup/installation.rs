@@ -19,22 +19,6 @@ use crate::session::Session;
 /// The pause before a step is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Calls one method of the admin API: `admin_call!(connection, Reads, get_council, request).await`.
-macro_rules! admin_call {
-    ($connection:expr, $repeat:ident, $method:ident, $request:expr) => {
-        $connection.call(
-            $crate::connection::Repeat::$repeat,
-            $request,
-            async |channel, request| {
-                kms_proto::admin::v1::admin_client::AdminClient::new(channel)
-                    .$method(request)
-                    .await
-            },
-        )
-    };
-}
-pub(crate) use admin_call;
-
 /// A topology and the files that were generated from it.
 pub(super) struct Installation {
     pub(super) topology: Topology,

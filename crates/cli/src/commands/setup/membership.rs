@@ -8,11 +8,12 @@ use std::time::Duration;
 use kms_proto::admin::v1::{AddNodeRequest, Member, NodeAddress, RemoveNodeRequest};
 use kms_setup::topology::{Listener, Node};
 
-use super::installation::{Installation, admin_call, ready_if};
+use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{LiveRegion, NodeStatus, Region, query_nodes};
 use crate::commands::audit::{self, copying::TrailCopy};
 use crate::confirm::{confirm, is_interactive};
+use crate::connection::Repeat;
 use crate::failure::Failure;
 
 /// The time limit of a membership change. A node gives up after 50 s, with an error that shows the progress.
@@ -105,7 +106,7 @@ pub(super) async fn reconcile(
                 let id = node.node_id;
                 let admin = installation.connect(&name, &admins, CHANGE_TIMEOUT)?;
                 let request = AddNodeRequest { node: Some(node) };
-                let attempt = async || admin_call!(admin, Unsafe, add_node, request.clone()).await;
+                let attempt = async || admin.call_with(Repeat::Unsafe, request.clone()).await;
                 installation
                     .retry(&format!("node {id} to join {name}"), attempt)
                     .await?;
@@ -183,7 +184,9 @@ async fn remove(
 ) -> Result<(), Failure> {
     let admin = installation.connect(region, admins, CHANGE_TIMEOUT)?;
     let attempt = async || {
-        let result = admin_call!(admin, Unsafe, remove_node, RemoveNodeRequest { node_id }).await;
+        let result = admin
+            .call_with(Repeat::Unsafe, RemoveNodeRequest { node_id })
+            .await;
         let Err(failure) = result else {
             return Ok(());
         };

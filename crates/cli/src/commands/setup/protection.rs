@@ -2,7 +2,7 @@
 
 use kms_proto::admin::v1::{CheckApprovalRequest, ProtectAccountRequest};
 
-use super::installation::{Installation, admin_call};
+use super::installation::Installation;
 use super::report::{Report, Step};
 use super::survey::Region;
 use crate::commands::approve;
@@ -66,7 +66,7 @@ pub(super) async fn protect(
     // Setup creates only the first account, so its protection must not depend on the others.
     due.sort_by_key(|(.., request)| request.account_id != installation.topology.account);
     for (name, admin, request) in due {
-        let attempt = async || admin_call!(admin, Safe, protect_account, request.clone()).await;
+        let attempt = async || admin.call(request.clone()).await;
         let account = &request.account_id;
         installation
             .retry(&format!("account {account} to be protected in {name}"), attempt)

@@ -6,10 +6,11 @@ use kms_proto::admin::v1::{BootstrapRequest, CheckApprovalRequest, NodeAddress, 
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::{Listener, Node};
 
-use super::installation::{Installation, admin_call, ready_if};
+use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{CALL_TIMEOUT, LiveRegion, Region, query_nodes};
 use crate::commands::approve;
+use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
@@ -92,7 +93,7 @@ async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<
     let admin = installation.connect(&region.name, &target, CALL_TIMEOUT)?;
     let goal = format!("the bootstrap of {}", region.name);
     let attempt = async || {
-        let Err(failure) = admin_call!(admin, Unsafe, bootstrap, request.clone()).await else {
+        let Err(failure) = admin.call_with(Repeat::Unsafe, request.clone()).await else {
             return Ok(());
         };
         // An earlier attempt may have succeeded without a response.
@@ -225,7 +226,7 @@ async fn pin(
         return Ok(false);
     }
     let request = pair_request(peer);
-    let attempt = async || admin_call!(region.admin, Safe, pair_region, request.clone()).await;
+    let attempt = async || region.admin.call(request.clone()).await;
     installation
         .retry(&format!("{name} to pair with {peer_name}"), attempt)
         .await?;

@@ -13,7 +13,7 @@ use kms_setup::topology::Topology;
 use zeroize::Zeroizing;
 
 use super::guards::{RESTORE, check_identity, refuse};
-use super::installation::{Installation, admin_call, ready_if};
+use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{CALL_TIMEOUT, NodeStatus, Region, query_nodes};
 use super::{shell_word, usage};
@@ -75,10 +75,8 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
         let from = installation.connect(&source.region, [source], CALL_TIMEOUT)?;
         let to = installation.connect(&node.region, [node], CALL_TIMEOUT)?;
         let copy = async || {
-            let seals = admin_call!(from, Reads, export_seals, ExportSealsRequest {})
-                .await?
-                .seals;
-            admin_call!(to, Safe, install_seals, InstallSealsRequest { seals }).await
+            let seals = from.call(ExportSealsRequest {}).await?.seals;
+            to.call(InstallSealsRequest { seals }).await
         };
         installation
             .retry(&format!("{node} to accept the seals"), copy)

@@ -13,7 +13,7 @@ use kms_setup::record::RegionRecord;
 use kms_setup::topology::{Listener, Node};
 use tokio::task::JoinSet;
 
-use super::installation::{Installation, admin_call, ready_if};
+use super::installation::{Installation, ready_if};
 use super::{file_error, guards, seals, usage};
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
@@ -88,9 +88,8 @@ impl LiveRegion {
         let admin = installation.connect(&region.name, members.map(|(node, _)| node), CALL_TIMEOUT)?;
         let goal = format!("{} to have a quorum (docs/runbooks/lost-quorum.md)", region.name);
         let read = installation.retry(&goal, async || {
-            let identity =
-                admin_call!(admin, Reads, get_region_identity, GetRegionIdentityRequest {}).await?;
-            let pairs = admin_call!(admin, Reads, list_region_pairs, ListRegionPairsRequest {}).await?;
+            let identity = admin.call(GetRegionIdentityRequest {}).await?;
+            let pairs = admin.call(ListRegionPairsRequest {}).await?;
             Ok((identity, pairs.pairs, read_council(&admin).await?))
         });
         let (GetRegionIdentityResponse { identity, endpoints }, pairs, council) = read.await?;
@@ -117,7 +116,7 @@ impl LiveRegion {
 }
 
 pub(super) async fn read_council(admin: &Connection) -> Result<Council, Failure> {
-    let response = admin_call!(admin, Reads, get_council, GetCouncilRequest {}).await?;
+    let response = admin.call(GetCouncilRequest {}).await?;
     Ok(response.council.unwrap_or_default())
 }
 
@@ -176,12 +175,7 @@ pub(super) async fn query_nodes(
     let mut queries = JoinSet::new();
     for (index, node) in nodes.iter().enumerate() {
         let admin = installation.connect(&node.region, [node], STATUS_TIMEOUT)?;
-        queries.spawn_local(async move {
-            (
-                index,
-                admin_call!(admin, Reads, region_status, RegionStatusRequest {}).await,
-            )
-        });
+        queries.spawn_local(async move { (index, admin.call(RegionStatusRequest {}).await) });
     }
     let mut results = queries.join_all().await;
     results.sort_by_key(|(index, _)| *index);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use kms_diagnosis::{
     ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations, OwnCertificate,
 };
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{
     DescribeReplicationRequest, GetCouncilRequest, GetLossesRequest, ListRegionPairsRequest,
 };
@@ -17,7 +16,7 @@ use tokio::task::{JoinSet, LocalSet};
 
 use crate::commands::region::status::query_node;
 use crate::config::Context;
-use crate::connection::{Connection, Repeat, expiry_in_error};
+use crate::connection::{Connection, expiry_in_error};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::session::Session;
@@ -164,19 +163,15 @@ fn node_error(endpoint: &str, failure: &Failure) -> NodeError {
 
 /// Makes the calls from which the diagnosis derives the health of an older region.
 async fn query_legacy(connection: &Connection) -> Option<LegacyResponses> {
-    let pairs = async |channel, request| AdminClient::new(channel).list_region_pairs(request).await;
-    let council = async |channel, request| AdminClient::new(channel).get_council(request).await;
-    let losses = async |channel, request| AdminClient::new(channel).get_losses(request).await;
-    let replication = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
     let first_page = DescribeReplicationRequest {
         limit: Some(1),
         ..DescribeReplicationRequest::default()
     };
     let (pairs, council, losses, replication) = tokio::join!(
-        connection.call(Repeat::Reads, ListRegionPairsRequest {}, pairs),
-        connection.call(Repeat::Reads, GetCouncilRequest {}, council),
-        connection.call(Repeat::Reads, GetLossesRequest {}, losses),
-        connection.call(Repeat::Reads, first_page, replication),
+        connection.call(ListRegionPairsRequest {}),
+        connection.call(GetCouncilRequest {}),
+        connection.call(GetLossesRequest {}),
+        connection.call(first_page),
     );
     Some(LegacyResponses {
         pairs: pairs.ok()?.pairs,

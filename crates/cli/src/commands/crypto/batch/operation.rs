@@ -1,6 +1,5 @@
 //! Converts items to the requests of the four batch operations, and their responses to outcomes.
 
-use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{
     BatchDecryptItem, BatchDecryptRequest, BatchEncryptItem, BatchEncryptRequest, BatchGenerateDataKeyItem,
     BatchGenerateDataKeyRequest, BatchReEncryptItem, BatchReEncryptRequest,
@@ -8,7 +7,7 @@ use kms_proto::kms::v1::{
 use zeroize::Zeroizing;
 
 use super::entry::{Blobs, Item, LineError, Outcome};
-use crate::connection::{Channel, Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 
 /// The largest response of a batch operation.
@@ -39,10 +38,6 @@ impl Operation {
 /// The outcomes of a call, or `None` if a result has neither an error nor its blobs.
 type Outcomes = Result<Option<Vec<Outcome>>, Failure>;
 
-fn client(channel: Channel) -> KmsClient<Channel> {
-    KmsClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
-}
-
 fn outcome(code: Option<String>, message: Option<String>, blobs: Option<Blobs>) -> Option<Outcome> {
     match code {
         Some(code) => Some(Err(LineError { code, message })),
@@ -62,8 +57,7 @@ async fn encrypt(node: &Connection, mut request: BatchEncryptRequest, items: &[&
         plaintext: item.blob.to_vec(),
         encryption_context: item.context.clone(),
     }));
-    let send = async |channel, request| client(channel).batch_encrypt(request).await;
-    let results = node.call(Repeat::Reads, request, send).await?.results;
+    let results = node.call_large(request, RESPONSE_BYTES_MAX).await?.results;
     let outcomes = results.into_iter().map(|result| {
         let blobs = result.ciphertext_blob.map(only_ciphertext);
         outcome(result.error_code, result.error_message, blobs)
@@ -76,8 +70,7 @@ async fn decrypt(node: &Connection, mut request: BatchDecryptRequest, items: &[&
         ciphertext_blob: item.blob.to_vec(),
         encryption_context: item.context.clone(),
     }));
-    let send = async |channel, request| client(channel).batch_decrypt(request).await;
-    let results = node.call(Repeat::Reads, request, send).await?.results;
+    let results = node.call_large(request, RESPONSE_BYTES_MAX).await?.results;
     let outcomes = results.into_iter().map(|result| {
         let blobs = result.plaintext.map(|plaintext| Blobs {
             plaintext: Some(Zeroizing::new(plaintext)),
@@ -94,8 +87,7 @@ async fn re_encrypt(node: &Connection, mut request: BatchReEncryptRequest, items
         source_encryption_context: item.context.clone(),
         destination_encryption_context: item.destination_context.clone().unwrap_or_default(),
     }));
-    let send = async |channel, request| client(channel).batch_re_encrypt(request).await;
-    let results = node.call(Repeat::Reads, request, send).await?.results;
+    let results = node.call_large(request, RESPONSE_BYTES_MAX).await?.results;
     let outcomes = results.into_iter().map(|result| {
         let blobs = result.ciphertext_blob.map(only_ciphertext);
         outcome(result.error_code, result.error_message, blobs)
@@ -109,8 +101,7 @@ async fn generate(node: &Connection, mut request: BatchGenerateDataKeyRequest, i
         .extend(items.iter().map(|item| BatchGenerateDataKeyItem {
             encryption_context: item.context.clone(),
         }));
-    let send = async |channel, request| client(channel).batch_generate_data_key(request).await;
-    let results = node.call(Repeat::Reads, request, send).await?.results;
+    let results = node.call_large(request, RESPONSE_BYTES_MAX).await?.results;
     let outcomes = results.into_iter().map(|result| {
         let both = result.plaintext.map(Zeroizing::new).zip(result.ciphertext_blob);
         let blobs = both.map(|(plaintext, ciphertext)| Blobs {

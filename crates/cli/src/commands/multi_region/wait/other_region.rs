@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{DescribeReplicationRequest, DescribeReplicationResponse, PeerReplication};
 use tokio::time::sleep;
 
 use crate::commands::region::status::connect_to_leader;
-use crate::connection::{Connection, Repeat};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::json;
 use crate::output::{self, Format};
@@ -53,9 +52,8 @@ impl OtherRegion<'_> {
                 key_id: Some(self.key.to_owned()),
                 ..Default::default()
             };
-            let send = async |channel, request| AdminClient::new(channel).describe_replication(request).await;
             // Ignore errors: the change itself was accepted, and the region's state is just unknown.
-            let response = leader.call(Repeat::Reads, request, send).await.ok()?;
+            let response = leader.call(request).await.ok()?;
             if let Some(outage) = outage(&response, self.name) {
                 return Some(outage);
             }

@@ -1,7 +1,6 @@
 //! `kmsctl backup list` and `kmsctl backup adopt`.
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{AdoptBackupStoreRequest, AdoptBackupStoreResponse, ListBackupsRequest};
 use kms_text::escape_for_terminal;
 
@@ -29,11 +28,7 @@ const BACKUPS: &[Column] = &[
 ];
 
 pub(super) async fn list(session: &Session) -> Result<(), Failure> {
-    let send = async |channel, request| AdminClient::new(channel).list_backups(request).await;
-    let listed = session
-        .admin(STORE_TIMEOUT)?
-        .call(Repeat::Reads, ListBackupsRequest {}, send)
-        .await?;
+    let listed = session.admin(STORE_TIMEOUT)?.call(ListBackupsRequest {}).await?;
     let value = message::of(&listed);
     output::print(session.format(), &value, || {
         let mut parts = Vec::new();
@@ -78,12 +73,11 @@ impl Adopt {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let connection = session.admin(STORE_TIMEOUT)?;
         let call = async |dry_run| {
-            let send = async |channel, request| AdminClient::new(channel).adopt_backup_store(request).await;
             let request = AdoptBackupStoreRequest {
                 take_over: self.take_over,
                 dry_run,
             };
-            Box::pin(connection.call(Repeat::Unsafe, request, send)).await
+            connection.call_with(Repeat::Unsafe, request).await
         };
         if self.take_over && !self.dry_run && !self.yes {
             confirm(&describe(&call(true).await?, "will adopt"), false)?;

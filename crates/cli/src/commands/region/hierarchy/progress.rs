@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::admin_client::AdminClient;
 use kms_proto::admin::v1::{GetKeyHierarchyRequest, KeyHierarchy, RegionStatusRequest, RootKeyRotation};
 use kms_text::count;
 use prost_types::Timestamp;
 use tokio::time::{Instant, sleep};
 
-use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
 use crate::{json, output, parse};
@@ -75,11 +73,10 @@ impl Patience {
         remaining: impl Fn(&KeyHierarchy) -> Option<String>,
     ) -> Result<KeyHierarchy, Failure> {
         let nodes = session.admin(TIMEOUT)?;
-        let send = async |channel, request| AdminClient::new(channel).region_status(request).await;
         let (mut last, mut changed_at) = (String::new(), Instant::now());
         let (mut shown, mut shown_at) = (String::new(), Instant::now());
         loop {
-            let status = nodes.call(Repeat::Reads, RegionStatusRequest {}, send).await.ok();
+            let status = nodes.call(RegionStatusRequest {}).await.ok();
             let status = status.filter(|status| status.not_serving_reason.is_none());
             let work = match status.and_then(|status| remaining(&status.key_hierarchy?)) {
                 Some(work) => work,
@@ -110,11 +107,7 @@ impl Patience {
 
 /// Reads the state of the region's own keys.
 pub(in crate::commands) async fn fetch(session: &Session) -> Result<KeyHierarchy, Failure> {
-    let send = async |channel, request| AdminClient::new(channel).get_key_hierarchy(request).await;
-    session
-        .admin(CALL_TIMEOUT)?
-        .call(Repeat::Reads, GetKeyHierarchyRequest {}, send)
-        .await
+    session.admin(CALL_TIMEOUT)?.call(GetKeyHierarchyRequest {}).await
 }
 
 pub(in crate::commands) fn print(session: &Session, keys: &KeyHierarchy) -> Result<(), Failure> {
