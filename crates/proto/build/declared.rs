@@ -97,7 +97,8 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
         found.unwrap_or_else(|| panic!("proto/ has no {name}"))
     };
     let kms = service("concord.kms.v1.Kms");
-    let (single, batch) = (operations(&kms), batches(&kms));
+    let single = operations(&kms);
+    let batch = batches(&kms);
     let doc =
         "one row per operation: method, name, kind (`change`, or `look` if read-only) and message types";
     push_macro(&mut source, "every_kms_operation", doc, &single);
@@ -152,10 +153,14 @@ fn operations(service: &ServiceDescriptor) -> String {
             Some(Value::EnumNumber(1)) => "look",
             _ => "change",
         };
-        let (name, input, output) = (method.name(), method.input(), method.output());
-        let (input, output) = (input.name(), output.name());
-        let row = format!("{} {name} {kind} {input} -> {output};\n", snake_case(name));
-        rows += &row;
+        let name = method.name();
+        let _ = writeln!(
+            rows,
+            "{} {name} {kind} {} -> {};",
+            snake_case(name),
+            method.input().name(),
+            method.output().name()
+        );
     }
     rows
 }
@@ -165,10 +170,15 @@ fn operations(service: &ServiceDescriptor) -> String {
 fn batches(service: &ServiceDescriptor) -> String {
     let mut rows = String::new();
     for method in service.methods() {
-        let (name, input, output) = (method.name(), method.input(), method.output());
+        let name = method.name();
         if let Some(single) = name.strip_prefix(BATCH) {
-            let (input, output) = (input.name(), output.name());
-            let _ = writeln!(rows, "{} {name} {single} {input} -> {output};", snake_case(name));
+            let _ = writeln!(
+                rows,
+                "{} {name} {single} {} -> {};",
+                snake_case(name),
+                method.input().name(),
+                method.output().name()
+            );
         }
     }
     rows

@@ -99,14 +99,16 @@ pub(super) trait GroupedHelp {
 
 impl GroupedHelp for Command {
     fn grouped_help(self, groups: &[Group]) -> Self {
-        let (header, literal) = (self.get_styles().get_header(), self.get_styles().get_literal());
+        let header = self.get_styles().get_header();
+        let literal = self.get_styles().get_literal();
         let names = self.get_subcommands().map(Command::get_name);
         let width = names.map(str::len).max().unwrap_or_default();
         let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
         for group in groups {
             template.push_str(&format!("\n{header}{}:{header:#}\n", group.heading));
             for command in group.commands(&self) {
-                let (name, summary) = (command.get_name(), summary(command));
+                let name = command.get_name();
+                let summary = summary(command);
                 template.push_str(&format!("  {literal}{name:width$}{literal:#}  {summary}\n"));
             }
         }

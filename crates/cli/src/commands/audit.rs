@@ -337,9 +337,10 @@ impl EventFilter {
     /// Returns the `errorCode` to select. Like CloudTrail, nodes record denials as AccessDenied.
     fn error_code(&self) -> Option<&str> {
         let code = self.error.as_deref();
-        match self.denied || code == Some("AccessDeniedException") {
-            true => Some("AccessDenied"),
-            false => code,
+        if self.denied || code == Some("AccessDeniedException") {
+            Some("AccessDenied")
+        } else {
+            code
         }
     }
 }

@@ -115,9 +115,10 @@ async fn describe(connection: &Connection, key_store: &str) -> Result<CustomKeyS
 
 /// Returns the id of the key store with this id or name. Only a name needs a request.
 async fn id_of(connection: &Connection, key_store: &str) -> Result<String, Failure> {
-    match is_id(key_store) {
-        true => Ok(key_store.to_owned()),
-        false => Ok(describe(connection, key_store).await?.custom_key_store_id),
+    if is_id(key_store) {
+        Ok(key_store.to_owned())
+    } else {
+        Ok(describe(connection, key_store).await?.custom_key_store_id)
     }
 }
 

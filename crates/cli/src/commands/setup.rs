@@ -105,9 +105,10 @@ impl Setup {
         .concat();
         let value = json!({ "Written": written, "Next": next, "Warnings": warnings });
         output::print(format, &value, || {
-            let mut text = match written.is_empty() {
-                true => "All files are up to date.\n".to_owned(),
-                false => format!("Written:\n  {}\n", written.join("\n  ")),
+            let mut text = if written.is_empty() {
+                "All files are up to date.\n".to_owned()
+            } else {
+                format!("Written:\n  {}\n", written.join("\n  "))
             };
             for warning in &warnings {
                 text += &format!("\nWarning: {warning}\n");
@@ -146,16 +147,16 @@ fn next_steps(
         shell_word(plan),
         shell_word(&paths.out)
     );
-    text += &match topology.kubernetes.len() == topology.regions.len() {
-        true => format!("When the pods of all new regions are ready, finish the installation:\n  {apply}\n"),
-        false => steps_on_machines(topology, &paths.out, &apply),
+    text += &if topology.kubernetes.len() == topology.regions.len() {
+        format!("When the pods of all new regions are ready, finish the installation:\n  {apply}\n")
+    } else {
+        steps_on_machines(topology, &paths.out, &apply)
     };
     let mut regions = topology.regions.keys();
-    let keep = match regions.all(|region| topology.seal_section(region).is_some()) {
-        true => "in a safe place.",
-        false => {
-            "and each region's root.key in a safe place. Backups cannot be restored without the root key."
-        }
+    let keep = if regions.all(|region| topology.seal_section(region).is_some()) {
+        "in a safe place."
+    } else {
+        "and each region's root.key in a safe place. Backups cannot be restored without the root key."
     };
     Ok(format!("{text}Keep {} {keep}", paths.authorities.display()))
 }
@@ -168,13 +169,14 @@ fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
     };
     let regions = topology.regions.keys().map(String::as_str);
     let new: Vec<&str> = regions.filter(needs_init).collect();
-    let init = match new.is_empty() {
-        true => String::new(),
-        false => format!(
+    let init = if new.is_empty() {
+        String::new()
+    } else {
+        format!(
             "   In each new region ({}), create the root key and its seals on exactly one node, and keep any \
              shares:\n   kmsd seal init --config kmsd.toml\n",
             new.join(", ")
-        ),
+        )
     };
     format!(
         "To restore a region, continue with its runbook instead of these steps.\n\

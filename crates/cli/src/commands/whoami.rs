@@ -21,7 +21,8 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
             .map_err(usage)
     };
     let admin = context.admin_certificate.as_deref().map(uri).transpose()?;
-    let mut value = json!({ "Context": name, "Admin": admin, "Caller": context.certificate.as_deref().map(uri).transpose()? });
+    let caller = context.certificate.as_deref().map(uri).transpose()?;
+    let mut value = json!({ "Context": name, "Admin": admin, "Caller": caller });
     let mut checked = Ok(());
     if context.certificate.is_some() {
         checked = iam::call(
@@ -32,12 +33,13 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
         .await
         .map(drop);
     } else if admin.is_none() || session.kms().is_ok() {
-        checked = iam::call(session, "GetCallerIdentity", BTreeMap::new())
-            .await
-            .map(|response| {
+        match iam::call(session, "GetCallerIdentity", BTreeMap::new()).await {
+            Ok(response) => {
                 value["Caller"] =
                     response["GetCallerIdentityResponse"]["GetCallerIdentityResult"]["Arn"].clone();
-            });
+            }
+            Err(failure) => checked = Err(failure),
+        }
     }
     if admin.is_some() {
         checked = query_node(&session.admin(TIMEOUT)?).await.and(checked);

@@ -269,11 +269,9 @@ async fn add_credential(session: &Session, store: &str, out: &Path) -> Result<()
         store: store.to_owned(),
     };
     let response = session.admin(TIMEOUT)?.call(request).await?;
-    let (path, id, secret) = (
-        response.uri_path,
-        response.access_key_id,
-        Zeroizing::new(response.secret_access_key),
-    );
+    let path = response.uri_path;
+    let id = response.access_key_id;
+    let secret = Zeroizing::new(response.secret_access_key);
     // None of the values has a character that JSON escapes.
     let parts: [&str; 7] = [
         "{\n  \"XksProxyUriPath\": \"",

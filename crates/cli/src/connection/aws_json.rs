@@ -15,7 +15,9 @@ pub(super) fn encode(message: &DynamicMessage) -> Value {
         return (time.seconds as f64 + f64::from(time.nanos) / 1e9).into();
     }
     // A scalar without presence is a required member, even if it is empty.
-    (message.descriptor().fields())
+    message
+        .descriptor()
+        .fields()
         .filter(|field| {
             message.has_field(field) || !(field.supports_presence() || field.is_list() || field.is_map())
         })

@@ -165,9 +165,10 @@ impl SignedClient {
             .await
             .map_err(broken)?;
         let response = response.read(RESPONSE_BYTES_MAX).await.map_err(broken)?;
-        match response.status().is_success() {
-            true => Ok(response.into_body()),
-            false => Err(refusal(&response)),
+        if response.status().is_success() {
+            Ok(response.into_body())
+        } else {
+            Err(refusal(&response))
         }
     }
 }

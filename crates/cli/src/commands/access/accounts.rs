@@ -152,9 +152,15 @@ async fn protect(session: &Session, account_id: &str, off: bool) -> Result<(), F
     };
     let response = session.admin(TIMEOUT)?.call(request).await?;
     output::print(session.format(), &message::of(&response), || {
-        match off {
-false => format!("The keys are being copied to {}. `kmsctl status` shows the progress.", response.partners.join(", ")),
-true => "The partners are erasing their copies. Remove the account from protected_accounts in the topology, or `kmsctl setup apply` protects it again.".to_owned(), }
+        if off {
+            "The partners are erasing their copies. Remove the account from protected_accounts in the topology, \
+             or `kmsctl setup apply` protects it again.".to_owned()
+        } else {
+            format!(
+                "The keys are being copied to {}. `kmsctl status` shows the progress.",
+                response.partners.join(", ")
+            )
+        }
     })
 }
 

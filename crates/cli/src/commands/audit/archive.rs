@@ -158,14 +158,15 @@ impl Archive {
             && catalog.is_empty()
         {
             let folders = self.folders("").await?;
+            let folders = if folders.is_empty() {
+                "none".to_owned()
+            } else {
+                folders.join(", ")
+            };
             return Err(Failure::ArchiveIncomplete(format!(
                 "{} holds no region's audit archive. Name the folder that ends in CLUSTER/REGION (folders \
-                 here: {})",
-                stored.location(),
-                match folders.is_empty() {
-                    true => "none".to_owned(),
-                    false => folders.join(", "),
-                }
+                 here: {folders})",
+                stored.location()
             )));
         }
         if let (Self::Region(connection), Some(region)) = (self, region) {
@@ -210,7 +211,8 @@ pub(super) async fn search(
     for (_, warning) in catalog.untrusted() {
         output::print_stderr(&format!("warning: {warning}"));
     }
-    let (mut listing, mut shown) = (Listing::new(format, lines), 0);
+    let mut listing = Listing::new(format, lines);
+    let mut shown = 0;
     let on_found = |found: Vec<archive::Found>| {
         shown += found.len();
         let events = found.into_iter().map(|found| AuditEvent {
@@ -224,12 +226,13 @@ pub(super) async fn search(
     if shown == query.limit {
         output::print_stderr(LIMIT_REACHED);
     }
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Damaged(format!(
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Damaged(format!(
             "these objects were not searched:\n{}",
             problems.join("\n")
-        ))),
+        )))
     }
 }
 
@@ -274,8 +277,11 @@ pub(super) async fn verify(
     };
     let catalog = source.catalog(keys, region.as_ref(), None).await?;
     let origins = catalog.origins();
-    let skips =
-        |stream: &Stream| (origins.values()).any(|origin| !sources.includes(&origin.region, stream.node));
+    let skips = |stream: &Stream| {
+        origins
+            .values()
+            .any(|origin| !sources.includes(&origin.region, stream.node))
+    };
     let checks = Checks {
         since_ms,
         uploaded,

@@ -150,15 +150,16 @@ pub(super) fn verify_files(
     }
     let report = sources.filter(verifier.finish());
     print_report(format, &report)?;
-    match report
+    if report
         .trails
         .values()
         .any(|trail| trail.signed > 0 || key.is_none())
     {
-        true => Ok(()),
-        false => Err(Failure::Damaged(
+        Ok(())
+    } else {
+        Err(Failure::Damaged(
             "the files contain no audit trail that is signed with the --signed-by key".to_owned(),
-        )),
+        ))
     }
 }
 
@@ -200,11 +201,14 @@ async fn read_all(
     let key = base16ct::lower::encode_string(&key);
     let mut verifier = Verifier::trusting(&key);
     let region = &status.region;
-    if witness.is_some_and(|witness| !verifier.add_witness(witness, region)) {
-        return Err(Failure::Usage(format!(
-            "the witness has no record of the audit trails of {region}: choose another region that is \
-             paired with it"
-        )));
+    if let Some(witness) = witness {
+        let knows_region = verifier.add_witness(witness, region);
+        if !knows_region {
+            return Err(Failure::Usage(format!(
+                "the witness has no record of the audit trails of {region}: choose another region that is \
+                 paired with it"
+            )));
+        }
     }
     let members = || status.members.iter().map(|member| member.node_id);
     verifier.set_members(region, members().collect());

@@ -37,7 +37,8 @@ impl TrailCopy {
         if !members.contains(&node_id) || members.len() == 1 {
             return Ok(None);
         }
-        let (mut problems, mut is_unwritable) = (Vec::new(), false);
+        let mut problems = Vec::new();
+        let mut is_unwritable = false;
         for holder_id in members.into_iter().filter(|member| *member != node_id) {
             let request = CopyAuditTrailRequest { node_id, holder_id };
             let progress = match catch_up(&connection, request).await {

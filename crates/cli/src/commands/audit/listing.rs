@@ -65,7 +65,8 @@ pub(super) fn show(format: Format, events: &[AuditEvent], lines: bool) -> Result
 /// Returns the summary columns of an event, together with its complete record.
 pub(super) fn row(event: &AuditEvent) -> Value {
     let record: Value = serde_json::from_str(&event.record).unwrap_or_default();
-    let (node, event) = (event.node_id, event_of(event));
+    let node = event.node_id;
+    let event = event_of(event);
     let identity = event.user_identity.unwrap_or_default();
     let who = match identity
         .user_name

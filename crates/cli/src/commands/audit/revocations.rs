@@ -183,22 +183,23 @@ impl Changes {
             .additional_event_data
             .as_ref()
             .and_then(|data| data.log_index);
-        let is_later = match index.zip(self.log_index).filter(|_| is_restored) {
-            Some((index, restored)) => index > restored,
-            None => link_of(line).is_none_or(|link| link.ms >= self.as_of_ms),
+        let is_later = match index.zip(self.log_index) {
+            Some((index, restored)) if is_restored => index > restored,
+            _ => link_of(line).is_none_or(|link| link.ms >= self.as_of_ms),
         };
         let parameters = event.request_parameters.as_ref();
         let parameters: Value = parameters
             .and_then(|json| serde_json::from_str(json.get()).ok())
             .unwrap_or_default();
-        let (name, is_intent) = (&*event.event_name, event.event_type == INTENT);
+        let name = &*event.event_name;
+        let is_intent = event.event_type == INTENT;
         // A retry can be denied because the first attempt has removed the caller's own access.
         let is_undecided = event.error_code.as_deref() == Some("DependencyTimeoutException")
             && event.additional_event_data.is_some();
-        if !is_later || !(is_intent || is_undecided || event.is_change()) || parameters["dryRun"] == true {
+        let may_have_changed = is_intent || is_undecided || event.is_change();
+        if !is_later || !may_have_changed || parameters["dryRun"] == true {
             return;
         }
-        let is_made = !is_intent && event.error_code.is_none();
         if is_revocation(name, &parameters) {
             if self.revocations.len() < LISTED_MAX {
                 let change = Change::new(&event, &parameters, line);
@@ -210,6 +211,7 @@ impl Changes {
             return;
         }
         self.others += u64::from(!is_intent);
+        let is_made = !is_intent && event.error_code.is_none();
         match name {
             _ if !is_made => {}
             "AddNode" if is_restored => self.added.extend(parameters["node"]["nodeId"].as_u64()),
@@ -357,7 +359,8 @@ impl Revocations {
 impl fmt::Display for Revocations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(json) = self;
-        let (rows, problems) = (pages::rows(json, "Revocations"), pages::rows(json, "Problems"));
+        let rows = pages::rows(json, "Revocations");
+        let problems = pages::rows(json, "Problems");
         let unlisted = json["UnlistedRevocations"].as_u64().unwrap_or(0);
         write!(
             f,

@@ -46,7 +46,8 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (mut files, mut unlisted) = (BTreeSet::new(), BTreeMap::new());
+        let mut files = BTreeSet::new();
+        let mut unlisted = BTreeMap::new();
         if let (Some(plan), Some(out)) = (&self.plan, &self.out) {
             check_out(out)?;
             let topology = Topology::read(plan).map_err(usage)?;

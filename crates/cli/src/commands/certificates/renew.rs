@@ -72,7 +72,9 @@ struct Run<'a> {
 impl Renew {
     pub(super) async fn run(&self, options: &Options) -> Result<(), Failure> {
         let topology = Topology::read(&self.plan).map_err(usage)?;
-        self.out.as_deref().map(check_out).transpose()?;
+        if let Some(out) = &self.out {
+            check_out(out)?;
+        }
         let authorities = match (&self.authorities, &self.out) {
             (Some(folder), _) => folder.clone(),
             (None, Some(out)) => out.join("authorities"),
@@ -178,10 +180,10 @@ impl Run<'_> {
                 .iter()
                 .find(|expiry| expiry.listener == listener)
                 .and_then(|expiry| expiry.ca_expires_at);
-            if let Some(end) = ca_end.filter(|end| {
-                !matches!(renewal, Renewal::External)
-                    && self.signer.is_authority_due(seconds_until(end.seconds))
-            }) {
+            if let Some(end) = ca_end
+                && !matches!(renewal, Renewal::External)
+                && self.signer.is_authority_due(seconds_until(end.seconds))
+            {
                 self.errors.push(format!(
                     "{node}: its {listener} CA expires at {}. Run `kmsctl setup`, and give the renewed CA to all nodes and clients",
                     crate::json::time(end.seconds, 0)

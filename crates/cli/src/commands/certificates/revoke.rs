@@ -86,7 +86,8 @@ impl Revoke {
             })
         };
         let mut written = BTreeSet::from_iter(write(&BTreeSet::new())?);
-        let (mut delivery, mut warnings) = (Delivery::default(), Vec::new());
+        let mut delivery = Delivery::default();
+        let mut warnings = Vec::new();
         if !self.offline {
             delivery = send(signer, &revocation, options).await?;
             let merged = write(&delivery.kept)?;
@@ -180,10 +181,10 @@ async fn send(
         )
         .ok()
     });
-    let running = nodes
+    let certificates = LocalSet::new().run_until(in_parallel(queries)).await;
+    let running: Vec<_> = nodes
         .iter()
-        .zip(LocalSet::new().run_until(in_parallel(queries)).await);
-    let running: Vec<_> = running
+        .zip(certificates)
         .filter_map(|(node, certificate)| Some((node, certificate?)))
         .collect();
     let mut delivery = Delivery {
@@ -198,10 +199,8 @@ async fn send(
         };
         calls.push(async move { connection.call(request).await });
     }
-    for (node, result) in nodes
-        .iter()
-        .zip(LocalSet::new().run_until(in_parallel(calls)).await)
-    {
+    let results = LocalSet::new().run_until(in_parallel(calls)).await;
+    for (node, result) in nodes.iter().zip(results) {
         match result {
             Ok(response) => {
                 delivery.confirmed.push(node.to_string());

@@ -197,9 +197,10 @@ impl Change {
 }
 
 fn status_effect(which: &str, enabled: bool) -> String {
-    match enabled {
-        true => format!("All regions will again accept every request {which}, as far as policies allow."),
-        false => format!("All regions will reject every request {which}."),
+    if enabled {
+        format!("All regions will again accept every request {which}, as far as policies allow.")
+    } else {
+        format!("All regions will reject every request {which}.")
     }
 }
 

@@ -61,7 +61,8 @@ impl Monitor {
         }
         let lifetime =
             OBSERVATION_LIFETIME.saturating_add(self.session.options().timeout.unwrap_or(collect::TIMEOUT));
-        let (mut contexts, mut pending) = (Vec::new(), Vec::new());
+        let mut contexts = Vec::new();
+        let mut pending = Vec::new();
         for (name, observed) in self.contexts.borrow().iter() {
             match &observed.newest {
                 Some((at, observation)) if at.elapsed() < lifetime => {
@@ -84,9 +85,10 @@ impl Monitor {
         for (name, context) in &self.session.config().contexts {
             let mut contexts = self.contexts.borrow_mut();
             let observed = contexts.entry(name.clone()).or_default();
-            if std::mem::replace(&mut observed.is_being_queried, true) {
+            if observed.is_being_queried {
                 continue;
             }
+            observed.is_being_queried = true;
             let observing = collect::observe_one(&self.session, name, context);
             let contexts = Rc::clone(&self.contexts);
             queries.push(spawn_local(async move {

@@ -165,8 +165,11 @@ fn needs_attention(key: &KeyReplication) -> bool {
 /// Returns the backlog for each peer, and the multi-Region keys that satisfy `is_wanted`.
 async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> bool) -> Result<Value, Failure> {
     let connection = connect_to_leader(session).await?;
-    let (mut keys, mut peers, mut marker) = (Vec::new(), Vec::new(), None);
-    let (mut examined, mut found) = (0, 0);
+    let mut keys = Vec::new();
+    let mut peers = Vec::new();
+    let mut marker = None;
+    let mut examined = 0;
+    let mut found = 0;
     for _ in 0..KEY_PAGES_MAX {
         let request = DescribeReplicationRequest {
             key_id: None,
@@ -177,9 +180,12 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
         examined += page.keys.len();
         for key in page.keys.iter().filter(|key| is_wanted(key)) {
             found += 1;
-            keys.extend((found <= LISTED_KEYS_MAX).then(|| message::of(key)));
+            if found <= LISTED_KEYS_MAX {
+                keys.push(message::of(key));
+            }
         }
-        (peers, marker) = (page.peers, page.next_marker);
+        peers = page.peers;
+        marker = page.next_marker;
         if marker.is_none() {
             break;
         }

@@ -158,8 +158,12 @@ async fn route(state: &State, request: Request<Incoming>) -> Result<(&'static st
 /// Returns a header that occurs exactly once.
 fn header(request: &Request<Incoming>, name: HeaderName) -> Option<&str> {
     let mut values = request.headers().get_all(name).iter();
-    let first = values.next().filter(|_| values.next().is_none());
-    first?.to_str().ok()
+    let first = values.next()?;
+    let second = values.next();
+    if second.is_some() {
+        return None;
+    }
+    first.to_str().ok()
 }
 
 /// Refuses DNS rebinding and requests from other sites. Browsers omit `Origin` only in a GET.

@@ -77,7 +77,9 @@ impl Decrypt {
             return Ok(());
         }
         let mut value = json::of(&response);
-        value.as_object_mut().map(|members| members.remove("Plaintext"));
+        if let Some(members) = value.as_object_mut() {
+            members.remove("Plaintext");
+        }
         output::print_text(&output::json_text(&value))
     }
 }

@@ -46,10 +46,8 @@ impl Connect {
             confirm(&restore_warning(session, &store).await, false)?;
         }
         // The AWS API does not say whether a key store was restored.
-        if session.context()?.1.certificate.is_none()
-            && store.cloud_hsm_cluster_id.is_some()
-            && store.connection_state == "DISCONNECTED"
-        {
+        let uses_aws_api = session.context()?.1.certificate.is_none();
+        if uses_aws_api && store.cloud_hsm_cluster_id.is_some() && store.connection_state == "DISCONNECTED" {
             confirm(
                 "If the key store came from a backup, connecting puts back the keys that were deleted since.",
                 self.yes,

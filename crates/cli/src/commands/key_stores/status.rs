@@ -67,7 +67,8 @@ impl Status {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let nodes = session.admin(TIMEOUT)?.split().into_iter();
         let queries = nodes.map(|(url, connection)| async move { (url, query_node(&connection).await) });
-        let (mut responses, mut failures) = (Vec::new(), Vec::new());
+        let mut responses = Vec::new();
+        let mut failures = Vec::new();
         for (url, result) in LocalSet::new().run_until(in_parallel(queries)).await {
             match result {
                 Ok(response) => responses.push(response),
@@ -91,7 +92,9 @@ impl Status {
                 report.views.push((node.node_id, view));
             }
         }
-        if let Some(wanted) = self.key_store.as_ref().filter(|_| stores.is_empty()) {
+        if let Some(wanted) = &self.key_store
+            && stores.is_empty()
+        {
             return Err(Failure::Usage(format!(
                 "no key store has the id or name {wanted:?}"
             )));
@@ -107,13 +110,16 @@ impl Status {
             "KeyStores": stores.values().map(StoreReport::to_json).collect::<Vec<_>>(),
             "Unreachable": failures.iter().map(|(url, _)| url).collect::<Vec<_>>(),
         });
-        output::print(session.format(), &value, || match stores.is_empty() {
-            true => "this region has no key stores".to_owned(),
-            false => stores
-                .values()
-                .map(StoreReport::to_text)
-                .collect::<Vec<_>>()
-                .join("\n\n"),
+        output::print(session.format(), &value, || {
+            if stores.is_empty() {
+                "this region has no key stores".to_owned()
+            } else {
+                stores
+                    .values()
+                    .map(StoreReport::to_text)
+                    .collect::<Vec<_>>()
+                    .join("\n\n")
+            }
         })
     }
 
@@ -158,7 +164,8 @@ impl StoreReport {
 
     fn to_text(&self) -> String {
         let newest = &self.views[0].1;
-        let (mut members, mut notes) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut notes = Vec::new();
         if newest.state == "FAILED" {
             notes.extend(newest.problem.clone());
         }

@@ -58,7 +58,8 @@ impl Connection {
         certificate: &Path,
         key: &Path,
     ) -> Result<Self, Failure> {
-        let name = (address.rsplit_once(':'))
+        let name = address
+            .rsplit_once(':')
             .filter(|(_, port)| port.parse::<u16>().is_ok())
             .and_then(|(host, _)| ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok())
             .ok_or_else(|| {

@@ -67,9 +67,10 @@ impl Import {
     pub(crate) async fn run(&self, format: Format) -> Result<(), Failure> {
         let mut transfer = self.transfer()?;
         transfer.connect().await.map_err(not_started)?;
-        let (ids, is_complete) = match self.ids.is_empty() {
-            true => transfer.list().await.map_err(not_started)?,
-            false => (self.ids.clone(), true),
+        let (ids, is_complete) = if self.ids.is_empty() {
+            transfer.list().await.map_err(not_started)?
+        } else {
+            (self.ids.clone(), true)
         };
         if ids.is_empty() {
             return Err(Failure::PartlyDone(format!(
@@ -78,7 +79,8 @@ impl Import {
             )));
         }
         let is_complete = self.expect.map_or(is_complete, |expected| expected == ids.len());
-        let (mut rows, mut left) = (Vec::new(), ids.len());
+        let mut rows = Vec::new();
+        let mut left = ids.len();
         for id in &ids {
             let copied = transfer.copy(id).await;
             let is_disconnected = matches!(copied, Err(CallError::Connection(..)));

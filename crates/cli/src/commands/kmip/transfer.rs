@@ -84,7 +84,8 @@ impl Transfer {
     }
 
     async fn list_online(&mut self) -> Result<(Vec<String>, bool), CallError> {
-        let (mut ids, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut ids = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut fields = Vec::new();
         loop {
             let is_paging = !fields.is_empty();
@@ -95,10 +96,14 @@ impl Transfer {
                     return Ok((ids, false));
                 }
                 page => {
-                    let (page, known) = (page?, ids.len());
+                    let page = page?;
+                    let known = ids.len();
                     for id in page.all(tag::UNIQUE_IDENTIFIER) {
                         let id = id.text()?.to_owned();
-                        ids.extend(seen.insert(id.clone()).then_some(id));
+                        let is_new = seen.insert(id.clone());
+                        if is_new {
+                            ids.push(id);
+                        }
                     }
                     if ids.len() == known {
                         return Ok((ids, page.all(tag::UNIQUE_IDENTIFIER).next().is_none()));
@@ -135,7 +140,8 @@ impl Transfer {
             return Ok((Outcome::Skipped, vec![note.to_owned()]));
         }
 
-        let (mut attributes, mut notes) = (Vec::new(), Vec::new());
+        let mut attributes = Vec::new();
+        let mut notes = Vec::new();
         for given in original
             .all(tag::ATTRIBUTE)
             .chain(&self.omitted_reason(id, &original).await?)
@@ -235,9 +241,8 @@ impl Transfer {
                 );
                 return Err(Reason::ObjectAlreadyExists.because(message).into());
             }
-            if (find(&original).is_none() || is_destroyed(&original))
-                && let Some(held) = find(&copy)
-            {
+            let has_lost_name = find(&original).is_none() || is_destroyed(&original);
+            if has_lost_name && let Some(held) = find(&copy) {
                 let instance = held
                     .all(tag::ATTRIBUTE_NAME)
                     .chain(held.all(tag::ATTRIBUTE_INDEX))
@@ -295,7 +300,8 @@ impl Transfer {
             .all(tag::ATTRIBUTE)
             .filter_map(|attribute| adapt(attribute).ok()?)
             .collect();
-        (attributes.iter())
+        attributes
+            .iter()
             .filter(|attribute| !held.contains(attribute))
             .map(|attribute| {
                 let name = name_of(attribute)?;
@@ -307,11 +313,12 @@ impl Transfer {
                         | "Process Start Date"
                         | "Protect Stop Date"
                 );
-                match name == "Name" || (restricts && !is_revoked) {
-                    true => Err(Reason::InvalidField
+                if name == "Name" || (restricts && !is_revoked) {
+                    Err(Reason::InvalidField
                         .because(format!("{note}; change it with a KMIP client"))
-                        .into()),
-                    false => Ok(note),
+                        .into())
+                } else {
+                    Ok(note)
                 }
             })
             .collect()

@@ -164,12 +164,13 @@ fn remarks(label: &str, remarks: &[KeyRefusal]) -> String {
 
 fn summary(result: &AdoptKeysResponse, is_applied: bool) -> String {
     let keys = count(result.adopted_key_arns.len(), "key");
-    let mut text = match is_applied {
-        true => format!("Adopted {keys}.\n"),
-        false => format!(
+    let mut text = if is_applied {
+        format!("Adopted {keys}.\n")
+    } else {
+        format!(
             "Nothing was changed. {keys} can be adopted.\nPlan digest: {}\n",
             result.plan_digest
-        ),
+        )
     };
     for (label, keys) in [
         ("Adopted before, and left unchanged", &result.existing_key_arns),

@@ -177,7 +177,8 @@ impl Source {
     }
 
     async fn call(&self, operation: &str, request: &Value) -> Result<Value, Error> {
-        let (started_at, mut pause) = (Instant::now(), FIRST_PAUSE);
+        let started_at = Instant::now();
+        let mut pause = FIRST_PAUSE;
         loop {
             let result = self
                 .0

@@ -40,9 +40,10 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
         }
         rows.sort_by_cached_key(|row| std::cmp::Reverse(row["LastReadAt"].to_string()));
         let mut lines = vec![
-            match configured.is_empty() {
-                true => "Reading through is off.".to_owned(),
-                false => format!("Reading through is on for account {}.", configured.join(", ")),
+            if configured.is_empty() {
+                "Reading through is off.".to_owned()
+            } else {
+                format!("Reading through is on for account {}.", configured.join(", "))
             },
             format!(
                 "Callers have needed the previous KMS for {} of {}. Data that nobody has read may need it too.",

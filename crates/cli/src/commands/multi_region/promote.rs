@@ -43,9 +43,10 @@ impl Promote {
                          Updating: Encrypt and Decrypt work, but its configuration cannot be changed",
         };
         self.wait.for_region(&other, session, waiting).await?;
-        let sentence = match self.wait.is_requested() {
-            true => format!("the primary of {} is now in {}", self.key, self.region),
-            false => format!("the primary of {} is moving to {}", self.key, self.region),
+        let sentence = if self.wait.is_requested() {
+            format!("the primary of {} is now in {}", self.key, self.region)
+        } else {
+            format!("the primary of {} is moving to {}", self.key, self.region)
         };
         output::done(session.format(), &sentence)
     }

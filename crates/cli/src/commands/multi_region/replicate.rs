@@ -43,11 +43,11 @@ pub(crate) struct Replicate {
 impl Replicate {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         // Fail on a missing context before the replica is created.
-        let target = self
-            .wait
-            .is_requested()
-            .then(|| session.kms_of(&self.region))
-            .transpose()?;
+        let target = if self.wait.is_requested() {
+            Some(session.kms_of(&self.region)?)
+        } else {
+            None
+        };
         let request = ReplicateKeyRequest {
             key_id: self.key.clone(),
             replica_region: self.region.clone(),

@@ -218,9 +218,10 @@ impl ReplicationCommand {
         output::print(session.format(), &response, || {
             let peers = output::list(pages::rows(&response, "Peers"), PEERS);
             let keys = key_table(&response, verbose);
-            let note = match response["FromLeader"] == true {
-                true => "",
-                false => NOT_THE_LEADER,
+            let note = if response["FromLeader"] == true {
+                ""
+            } else {
+                NOT_THE_LEADER
             };
             let resolution = match response["NewestResolution"].as_u64() {
                 Some(newest @ 1..) if verbose => format!("\n\nnewest resolution: {newest}"),
@@ -279,9 +280,10 @@ fn epoch(epoch: &Value) -> Option<String> {
 /// Formats the key's replication phase for a peer, and whether the replica is excluded from rotations.
 fn phase(peer: &Value) -> Option<String> {
     let phase = peer["Phase"].as_str()?;
-    Some(match peer["Excluded"] == true {
-        true => format!("{phase}, excluded"),
-        false => phase.to_owned(),
+    Some(if peer["Excluded"] == true {
+        format!("{phase}, excluded")
+    } else {
+        phase.to_owned()
     })
 }
 

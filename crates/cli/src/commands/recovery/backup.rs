@@ -207,7 +207,8 @@ fn check_file(path: &Path) -> Result<Checked, Failure> {
 
 fn summary_json(checked: &Checked) -> Value {
     let head = &checked.head;
-    let (seconds, millis) = (head.made_at_ms / 1_000, head.made_at_ms % 1_000);
+    let seconds = head.made_at_ms / 1_000;
+    let millis = head.made_at_ms % 1_000;
     let seals = kms_seal::decode_seals(&head.seals).unwrap_or_default();
     let ways = seals.iter().map(|seal| format!("{seal} ({})", seal.detail()));
     let ways: Vec<String> = ways.chain(["a root key file with that key".to_owned()]).collect();

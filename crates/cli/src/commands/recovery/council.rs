@@ -131,13 +131,15 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
     let is_live = members
         .iter()
         .any(|member| member.region == region && member.problem.is_none());
-    let live = match is_live {
-        true => format!("Warning: {region} is running and reachable. "),
-        false => String::new(),
+    let live = if is_live {
+        format!("Warning: {region} is running and reachable. ")
+    } else {
+        String::new()
     };
-    let who = match dismisses_all_lost {
-        true => format!("{region} and every other lost region"),
-        false => region.to_owned(),
+    let who = if dismisses_all_lost {
+        format!("{region} and every other lost region")
+    } else {
+        region.to_owned()
     };
     format!(
         "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot \

@@ -110,9 +110,10 @@ impl Drill {
         output::print(session.format(), &report, || {
             with_refusals(output::record(&report, REPORT), &report)
         })?;
-        match report["ChangesLost"] == 0 {
-            true => Ok(()),
-            false => Err(Failure::Damaged("the drill lost acknowledged changes".to_owned())),
+        if report["ChangesLost"] == 0 {
+            Ok(())
+        } else {
+            Err(Failure::Damaged("the drill lost acknowledged changes".to_owned()))
         }
     }
 }
@@ -120,7 +121,10 @@ impl Drill {
 impl DrillRun<'_> {
     async fn check_accounts(&self) -> Result<(), Failure> {
         let Drill { lost, to, .. } = self.drill;
-        let mut request = Some(ListAccountsRequest::default()).filter(|_| !self.drill.move_accounts);
+        if self.drill.move_accounts {
+            return Ok(());
+        }
+        let mut request = Some(ListAccountsRequest::default());
         while let Some(page_request) = request {
             let page = self.admin.call(page_request).await?;
             if let Some(account) = page.accounts.iter().find(|account| account.home_region == *lost) {
@@ -183,7 +187,8 @@ impl DrillRun<'_> {
         self.wait_for_primaries(&self.lost, to).await?;
         let returned_after = started.elapsed();
         let changes_lost = self.changes_lost().await?;
-        let (mut given_back, mut refused) = (0, Vec::new());
+        let mut given_back = 0;
+        let mut refused = Vec::new();
         for region in successors.keys() {
             let admin = self.session.admin_of(region, PROMOTION_TIMEOUT)?;
             // Retry, because a key can move only after the region has acknowledged all of its state. A
@@ -194,9 +199,10 @@ impl DrillRun<'_> {
                 given_back += outcome.moving;
                 left = Some(outcome.refused.iter().map(crate::json::of).collect::<Vec<_>>());
                 // Retrying a key that the region declined would give the same result.
-                match outcome.refused.len() as u64 == outcome.declined {
-                    true => Ok(()),
-                    false => Err(Failure::NotYet(String::new())),
+                if outcome.refused.len() as u64 == outcome.declined {
+                    Ok(())
+                } else {
+                    Err(Failure::NotYet(String::new()))
                 }
             };
             let result = until(
@@ -205,7 +211,10 @@ impl DrillRun<'_> {
                 give_back_all,
             )
             .await;
-            refused.extend(left.map_or(result.map(|()| Vec::new()), Ok)?);
+            match left {
+                Some(left) => refused.extend(left),
+                None => result?,
+            }
         }
         self.wait_for_primaries(&self.lost, lost).await?;
         self.wait_for_primaries(&self.successor, lost).await?;

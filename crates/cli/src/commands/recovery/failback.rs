@@ -158,9 +158,10 @@ pub(crate) async fn settle_keys(
     selection: &KeySelection,
     adopt: bool,
 ) -> Result<Vec<Value>, Failure> {
-    let all = match selection.all {
-        true => fetch(session, &Page::ALL).await?,
-        false => Value::Null,
+    let all = if selection.all {
+        fetch(session, &Page::ALL).await?
+    } else {
+        Value::Null
     };
     let all = pages::rows(&all, "Keys").iter();
     let all = all.filter_map(|row| row["Key"].as_str().map(str::to_owned));
@@ -173,14 +174,17 @@ pub(crate) async fn settle_keys(
             Ok(response) => left.extend(response.left),
             // Continue with the other keys when the service rejects one.
             Err(failure @ Failure::Service { .. }) => {
-                if let Some(earlier) = refused.replace(failure) {
+                let earlier = refused.replace(failure);
+                if let Some(earlier) = earlier {
                     output::print_stderr(&earlier.to_string());
                 }
             }
             Err(failure) => return Err(failure),
         }
     }
-    refused.map_or(Ok(()), Err)?;
+    if let Some(failure) = refused {
+        return Err(failure);
+    }
     Ok(left.iter().map(message::of).collect())
 }
 
@@ -189,12 +193,13 @@ pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: b
     let left = settle_keys(session, selection, adopt).await?;
     output::print(session.format(), &json!({ "Left": left }), || {
         let rows: Vec<Value> = left.iter().map(describe_changes).collect();
-        match rows.is_empty() {
-            true => "done".to_owned(),
-            false => format!(
+        if rows.is_empty() {
+            "done".to_owned()
+        } else {
+            format!(
                 "done, except for these changes, which the key owners must repeat themselves:\n\n{}",
                 output::list(&rows, UNDONE)
-            ),
+            )
         }
     })
 }

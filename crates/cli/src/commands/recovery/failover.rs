@@ -279,9 +279,10 @@ impl Promote {
                  kmsctl --context {region} region unfence --dry-run"
             );
         }
-        let mut text = match self.dry_run {
-            true => format!("{keys} would fail over; latest resolution: {resolution}\n\n"),
-            false => format!("resolution {resolution}: {keys} failing over\n\n"),
+        let mut text = if self.dry_run {
+            format!("{keys} would fail over; latest resolution: {resolution}\n\n")
+        } else {
+            format!("resolution {resolution}: {keys} failing over\n\n")
         };
         text.push_str(&output::list(pages::rows(value, "Successors"), SUCCESSORS));
         if response.waiting > 0 {

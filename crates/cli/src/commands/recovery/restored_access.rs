@@ -19,9 +19,10 @@ pub(crate) fn report(response: &Value) -> Option<String> {
         return None;
     }
     for kind in &mut kinds {
-        kind["Remedy"] = match kind["CorrectedByPeers"] == true {
-            true => "peer regions correct it at readmission".into(),
-            false => "check by hand".into(),
+        kind["Remedy"] = if kind["CorrectedByPeers"] == true {
+            "peer regions correct it at readmission".into()
+        } else {
+            "check by hand".into()
         };
     }
     Some(format!(

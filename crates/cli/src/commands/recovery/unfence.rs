@@ -48,9 +48,10 @@ impl Unfence {
         if !self.dry_run && before.fenced && self.break_glass.as_deref() != Some("") {
             confirm(&warning(&before), self.yes)?;
         }
-        let response = match self.dry_run {
-            true => before,
-            false => self.send(session, false).await?,
+        let response = if self.dry_run {
+            before
+        } else {
+            self.send(session, false).await?
         };
         let mut value = message::of(&response);
         let mut text = match &response.approval {
@@ -61,7 +62,9 @@ impl Unfence {
             None => with_report(fence_table(&value), &value),
         };
         // The state of the fence is needed even if the archive cannot be read.
-        if let Some(as_of) = response.as_of.filter(|_| self.dry_run) {
+        if self.dry_run
+            && let Some(as_of) = response.as_of
+        {
             match Box::pin(Revocations::since_backup(session, as_of)).await {
                 Ok(None) => {}
                 Ok(Some(revocations)) => {

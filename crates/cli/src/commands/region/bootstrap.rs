@@ -83,7 +83,8 @@ impl Bootstrap {
 
     async fn run_if_needed(&self, session: &Session, region: &str) -> Result<(), Failure> {
         let deadline = Instant::now() + self.wait;
-        let (mut progress, mut reported) = (Progress::default(), String::new());
+        let mut progress = Progress::default();
+        let mut reported = String::new();
         let incarnation = loop {
             let reason = match Box::pin(self.attempt(session, region, &mut progress)).await {
                 Ok(incarnation) => break incarnation,
@@ -109,9 +110,10 @@ impl Bootstrap {
             "AccountCreated": progress.account_created,
         });
         output::print(session.format(), &value, || {
-            let region = match progress.bootstrapped {
-                true => format!("region {region} is bootstrapped"),
-                false => format!("region {region} exists already"),
+            let region = if progress.bootstrapped {
+                format!("region {region} is bootstrapped")
+            } else {
+                format!("region {region} exists already")
             };
             match (&self.first_account, progress.account_created) {
                 (Some(id), true) => format!("{region}\naccount {id} is created"),
@@ -170,7 +172,8 @@ impl Bootstrap {
                 reasons.join("\n  ")
             )));
         }
-        let (mut listed, mut members) = (Vec::<&Node>::new(), Vec::new());
+        let mut listed = Vec::<&Node>::new();
+        let mut members = Vec::new();
         for member in &self.members {
             let node = nodes.nodes.iter().find(|node| node.id == member.node_id);
             let node = node.ok_or_else(|| {
@@ -219,8 +222,9 @@ async fn send(
 
 /// Validates the account's id before the region is created, which cannot be undone.
 fn account_id(text: &str) -> Result<String, String> {
-    match text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        true => Ok(text.to_owned()),
-        false => Err("expected 12 digits".to_owned()),
+    if text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 12 digits".to_owned())
     }
 }

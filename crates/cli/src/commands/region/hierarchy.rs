@@ -94,7 +94,8 @@ pub(crate) struct DestroyDeletedKeys {
 
 impl DestroyDeletedKeys {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let (mut keys, options) = (fetch(session).await?, &self.root_key);
+        let mut keys = fetch(session).await?;
+        let options = &self.root_key;
         match (keys.destruction_started_at, self.resume) {
             (None, true) if keys.destroyed_before.is_some() => return print(session, &keys),
             (None, true) => {
@@ -157,8 +158,10 @@ fn reason_to_pause(keys: &KeyHierarchy) -> Option<String> {
     let until = keys
         .retiring_wrapping_keys
         .iter()
-        .find_map(|key| key.sessions_until);
-    let until = until.filter(|_| !keys.destruction_needs_root_key_rotation)?;
+        .find_map(|key| key.sessions_until)?;
+    if keys.destruction_needs_root_key_rotation {
+        return None;
+    }
     Some(format!(
         "sessions can need the old wrapping key until {}. Run `{RESUME}` then, or now with --end-sessions",
         time(Some(until))

@@ -169,9 +169,10 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
         ];
         narrow::list(&rows, &columns)
     })?;
-    match failed.or(unreachable.filter(|_| done == 0)) {
-        Some(failure) => Err(failure),
-        None => Ok(()),
+    match (failed, unreachable) {
+        (Some(failure), _) => Err(failure),
+        (None, Some(failure)) if done == 0 => Err(failure),
+        _ => Ok(()),
     }
 }
 

@@ -57,7 +57,8 @@ pub(super) async fn pair(
     let pinned_here = pin(&here, &their_identity, pinned_only).await?;
     let mut pairs = vec![message::of(&pinned_here)["Pair"].take()];
     if let Some(own_identity) = &own_identity {
-        pairs.push(message::of(&pin(&there, own_identity, pinned_only).await?)["Pair"].take());
+        let pinned_there = pin(&there, own_identity, pinned_only).await?;
+        pairs.push(message::of(&pinned_there)["Pair"].take());
     }
     output::print(session.format(), &json!({ "Pairs": pairs }), || {
         let names: Vec<&str> = pairs

@@ -120,10 +120,8 @@ pub(super) async fn run(session: &Session, verbose: bool) -> Result<(), Failure>
 fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
     let rows: Vec<Value> = nodes.iter().map(|node| with_summary(node, best)).collect();
     let pick = |keep: fn(&Value) -> bool| rows.iter().filter(|row| keep(row)).cloned().collect::<Vec<_>>();
-    let (responding, noted) = (
-        pick(|row| row.get("Error").is_none()),
-        pick(|row| row["Note"].is_string()),
-    );
+    let responding = pick(|row| row.get("Error").is_none());
+    let noted = pick(|row| row["Note"].is_string());
     let region = [REGION, if verbose { REGION_DETAILS } else { &[] }].concat();
     let mut tables = vec![narrow::record(best, &region), narrow::list(&rows, NODES)];
     if !noted.is_empty() {
@@ -179,7 +177,8 @@ pub(in crate::commands) async fn query_node(
 /// `--endpoint`.
 pub(in crate::commands) async fn connect_to_leader(session: &Session) -> Result<Connection, Failure> {
     let responses = query_all_nodes(session.admin(TIMEOUT)?).await;
-    let found: Vec<Value> = (responses.into_iter())
+    let found: Vec<Value> = responses
+        .into_iter()
         .filter_map(|(url, response)| {
             let mut status = response.ok()?;
             status["Endpoint"] = json!(url);

@@ -175,10 +175,9 @@ async fn add(node: Rc<Node>, request: AddSealRequest) -> Result<String, Failure>
         ..
     } = response.seal.ok_or(Failure::Incomplete("seal"))?;
     let verb = if response.added { "added" } else { "already had" };
-    Ok(match tested {
-        true => format!("{verb} {provider} seal \"{name}\", tested"),
-        false => {
-            format!("{verb} {provider} seal \"{name}\", untested until you run: kmsctl seal test {name}")
-        }
+    Ok(if tested {
+        format!("{verb} {provider} seal \"{name}\", tested")
+    } else {
+        format!("{verb} {provider} seal \"{name}\", untested until you run: kmsctl seal test {name}")
     })
 }

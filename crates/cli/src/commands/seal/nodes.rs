@@ -64,7 +64,9 @@ impl Nodes {
         let connections = connections.zip(session.admin(SEAL_TIMEOUT)?.split());
         let queries =
             connections.map(|((url, quick), (_, slow))| async move { (url, query_node(&quick).await, slow) });
-        let (mut nodes, mut missing, mut first_failure) = (Vec::<Rc<Node>>::new(), Vec::new(), None);
+        let mut nodes = Vec::<Rc<Node>>::new();
+        let mut missing = Vec::new();
+        let mut first_failure = None;
         for (url, response, connection) in LocalSet::new().run_until(in_parallel(queries)).await {
             match response.map(|status| (status.seals.clone(), status)) {
                 Ok((Some(seals), status)) => nodes.push(Rc::new(Node {
@@ -98,7 +100,8 @@ impl Nodes {
         };
         let place = |node: &Node| format!("{}/{}", node.status.cluster, node.status.region);
         if let Some(stranger) = nodes.iter().find(|node| place(node) != place(&best)) {
-            let (one, other) = (place(&best), place(stranger));
+            let one = place(&best);
+            let other = place(stranger);
             return Err(Failure::Usage(format!(
                 "the admin_endpoints of this context lead to both {one} and {other}"
             )));
@@ -120,13 +123,14 @@ impl Nodes {
             let reason = node.status.not_serving_reason.as_deref().unwrap_or("sealed");
             self.missing.push(format!("node {}: {reason}", node.id));
         }
-        match self.nodes.is_empty() {
-            true => Err(incomplete(
+        if self.nodes.is_empty() {
+            Err(incomplete(
                 "nothing was done, because no node is unsealed",
                 &self.missing,
                 "",
-            )),
-            false => Ok(self),
+            ))
+        } else {
+            Ok(self)
         }
     }
 
@@ -137,9 +141,12 @@ impl Nodes {
         let new: Vec<&Rc<Node>> = self.nodes.iter().filter(is_new).collect();
         let sources = self.nodes.iter().filter(|node| node.has_stored_seals());
         let source = sources.max_by_key(|node| (!node.seals.sealed, node.status.applied_index));
-        let Some(source) = source.filter(|_| !new.is_empty()) else {
+        let Some(source) = source else {
             return Ok(Vec::new());
         };
+        if new.is_empty() {
+            return Ok(Vec::new());
+        }
         let request = InstallSealsRequest {
             seals: source.export_seals().await?,
         };
@@ -160,7 +167,8 @@ pub(in crate::commands) async fn each<T: 'static, F: Future<Output = Result<T, F
     call: impl Fn(Rc<Node>) -> F,
 ) -> Vec<(u64, Result<T, Failure>)> {
     let calls = nodes.iter().map(|node| {
-        let (id, calling) = (node.id, call(Rc::clone(node)));
+        let id = node.id;
+        let calling = call(Rc::clone(node));
         async move { (id, calling.await) }
     });
     LocalSet::new().run_until(in_parallel(calls)).await
@@ -173,7 +181,9 @@ pub(super) fn report(
     missing: &[String],
 ) -> Result<(), Failure> {
     outcomes.sort_by_key(|(id, _)| *id);
-    let (mut rows, mut lines, mut failures) = (Vec::<Value>::new(), Vec::new(), Vec::new());
+    let mut rows = Vec::<Value>::new();
+    let mut lines = Vec::new();
+    let mut failures = Vec::new();
     for (id, outcome) in outcomes {
         match outcome {
             Ok(text) => {
@@ -196,23 +206,24 @@ pub(super) fn report(
     let is_one_error = failures
         .windows(2)
         .all(|pair| pair[0].1.to_string() == pair[1].1.to_string());
-    if lines.is_empty()
-        && is_one_error
-        && let Some((_, failure)) = failures.pop()
-    {
-        return Err(failure);
+    if lines.is_empty() && is_one_error {
+        let last = failures.pop();
+        if let Some((_, failure)) = last {
+            return Err(failure);
+        }
     }
     let failed = failures
         .iter()
         .map(|(id, failure)| format!("node {id}: {failure}"));
     let problems: Vec<String> = failed.chain(missing.iter().cloned()).collect();
-    match problems.is_empty() {
-        true => Ok(()),
-        false => Err(incomplete(
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(incomplete(
             "the command did not succeed on every node",
             &problems,
             REPEAT,
-        )),
+        ))
     }
 }
 

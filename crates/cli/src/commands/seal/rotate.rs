@@ -199,7 +199,8 @@ impl RootKeyOptions {
     }
 
     fn save(&self, begun: BeginRootKeyRotationResponse, node: &Node) -> Result<(), Failure> {
-        let (texts, file) = (Zeroizing::new(begun.shares), Zeroizing::new(begun.root_key_file));
+        let texts = Zeroizing::new(begun.shares);
+        let file = Zeroizing::new(begun.root_key_file);
         match &self.key_file_out {
             Some(_) if file.is_empty() => print_stderr(
                 "The nodes issue no secrets (seal.allow_new_secrets). Copy the root key file from one of them, \

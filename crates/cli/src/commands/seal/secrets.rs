@@ -74,7 +74,8 @@ pub(in crate::commands) fn deliver_shares(
     out: &Path,
     node: &Node,
 ) -> Result<Vec<PathBuf>, Failure> {
-    let (cluster, region) = (&node.status.cluster, &node.status.region);
+    let cluster = &node.status.cluster;
+    let region = &node.status.region;
     // The name of the region becomes part of a path.
     if !region
         .bytes()

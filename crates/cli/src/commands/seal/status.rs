@@ -42,9 +42,12 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
 }
 
 fn tables(nodes: &[Value], missing: &[String]) -> String {
-    let (mut node_rows, mut seal_rows, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut node_rows = Vec::new();
+    let mut seal_rows = Vec::new();
+    let mut notes = Vec::new();
     for node in nodes {
-        let (id, seals) = (&node["NodeId"], pages::rows(node, "Seals"));
+        let id = &node["NodeId"];
+        let seals = pages::rows(node, "Seals");
         let mut row = node.clone();
         row["State"] = json!(if node["Sealed"] == true {
             "SEALED"

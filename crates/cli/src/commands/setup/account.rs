@@ -36,9 +36,14 @@ pub(super) async fn create(
 ) -> Result<(), Failure> {
     let account = ensure_account(installation, regions, report).await?;
     let id = &account.account_id;
-    let home = regions.iter().find(|region| region.name == account.home_region);
-    let Some(home) = home.filter(|_| account.status == "Active") else {
-        let (status, home) = (&account.status, &account.home_region);
+    let home = if account.status == "Active" {
+        regions.iter().find(|region| region.name == account.home_region)
+    } else {
+        None
+    };
+    let Some(home) = home else {
+        let status = &account.status;
+        let home = &account.home_region;
         report.warn(format!(
             "account {id} ({status}, home region {home}) is not active in a region of the topology, so its access \
              key was not checked."
@@ -85,12 +90,13 @@ pub(super) async fn create(
         )))?;
     }
     let paths = format!("{} and {}", files.config.display(), files.credentials.display());
-    match has_new_profiles {
-        true => report.done(Step::Profiles, &format!("wrote the AWS profiles to {paths}"))?,
-        false => report.skipped(
+    if has_new_profiles {
+        report.done(Step::Profiles, &format!("wrote the AWS profiles to {paths}"))?;
+    } else {
+        report.skipped(
             Step::Profiles,
             &format!("the AWS profiles are already in {paths}"),
-        )?,
+        )?;
     }
     wait_for_replication(installation, admin, &credentials.id, report).await
 }
@@ -205,10 +211,10 @@ async fn wait_for_replication(
         }
         Ok(true)
     };
-    if !installation
+    let is_active = installation
         .retry(&format!("access key {id} to reach every region"), attempt)
-        .await?
-    {
+        .await?;
+    if !is_active {
         report.warn(format!(
             "the saved access key {id} is not active in this installation. Create another with `kmsctl access-keys create`."
         ));
@@ -266,7 +272,8 @@ pub(in crate::commands) async fn find_account(
 
 /// Lists an account's access keys, including deleted ones.
 async fn list_access_keys(admin: &Connection, account: &str) -> Result<Vec<AccessKey>, Failure> {
-    let (mut keys, mut marker) = (Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut marker = None;
     loop {
         let request = ListAccessKeysRequest {
             limit: None,

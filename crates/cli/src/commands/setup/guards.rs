@@ -146,7 +146,8 @@ fn check_unknown_to(installation: &Installation, peer: &LiveRegion, name: &str) 
 
 /// Checks that `peer` either trusts exactly this identity, or has never trusted the region.
 fn check_trust(peer: &Region, live: &LiveRegion, identity: &RegionIdentity) -> Result<(), Failure> {
-    let (name, peer_name) = (&identity.name, &peer.name);
+    let name = &identity.name;
+    let peer_name = &peer.name;
     let pair = format!("kmsctl --context {peer_name} region pair --with {name} --mutual");
     let pinned = live.pin_of(name).map(|(pinned, _)| pinned);
     let seat = live.council.members.iter().find(|member| member.region == *name);

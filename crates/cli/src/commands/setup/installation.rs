@@ -46,8 +46,8 @@ impl Installation {
         wait: Duration,
         options: &Options,
     ) -> Result<Self, Failure> {
-        if let Some(name) =
-            operator.filter(|name| !topology.operators.iter().any(|known| known.as_str() == *name))
+        if let Some(name) = operator
+            && !topology.operators.iter().any(|known| known == name)
         {
             return Err(Failure::Usage(format!(
                 "unknown operator {name}; the topology's operators are: {}",

@@ -24,7 +24,8 @@ pub(super) fn check_option(topology: &Topology, is_given: bool) -> Result<(), Fa
 pub(super) fn next_steps(topology: &Topology, out: &Path, written: &[String]) -> Result<String, Failure> {
     let mut text = String::new();
     for (region, section) in &topology.kubernetes {
-        let (folder, namespace) = (out.join(region), &section.namespace);
+        let folder = out.join(region);
+        let namespace = &section.namespace;
         let release = topology.release_of(region).map_err(usage)?;
         let is_written = |file: &str| written.contains(&folder.join(file).display().to_string());
         let apply = |file: &str| {

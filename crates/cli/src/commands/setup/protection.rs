@@ -27,20 +27,24 @@ pub(super) async fn protect(
             .map(|health| health.protected_accounts.clone())
             .max_by_key(|stored| stored.len())
             .unwrap_or_default();
-        for account in listed.iter().filter(|_| !partners.is_empty()) {
-            match stored.get(account) == Some(&partners.join(",")) {
-                true => report.skipped(
+        for account in listed {
+            if partners.is_empty() {
+                break;
+            }
+            if stored.get(account) == Some(&partners.join(",")) {
+                report.skipped(
                     Step::Protection,
                     &format!("account {account} is already protected in {name}"),
-                )?,
-                false => due.push((
+                )?;
+            } else {
+                due.push((
                     name,
                     &region.live()?.admin,
                     ProtectAccountRequest {
                         account_id: account.clone(),
                         off: false,
                     },
-                )),
+                ));
             }
         }
         for (account, _) in stored

@@ -98,9 +98,10 @@ async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<
         };
         // An earlier attempt may have succeeded without a response.
         let statuses = query_nodes(installation, &target).await?;
-        match statuses.iter().any(|(_, status)| !status.incarnation.is_empty()) {
-            true => Ok(()),
-            false => Err(failure),
+        if statuses.iter().any(|(_, status)| !status.incarnation.is_empty()) {
+            Ok(())
+        } else {
+            Err(failure)
         }
     };
     installation.retry(&goal, attempt).await
@@ -143,7 +144,8 @@ pub(super) async fn pair(
     report: &mut Report,
 ) -> Result<(), Failure> {
     for region in regions.iter() {
-        let (name, is_witness) = (&region.name, region.live()?.identity.witness());
+        let name = &region.name;
+        let is_witness = region.live()?.identity.witness();
         if is_witness != installation.topology.is_witness(name) {
             return Err(Failure::PartlyDone(format!(
                 "{name} was created with witness = {is_witness}, which cannot change. Restore that setting, or add a new region."
@@ -157,15 +159,17 @@ pub(super) async fn pair(
             for (here, there) in [(first, second), (second, first)] {
                 let peer = regions[there].live()?;
                 changed |= pin(installation, regions[here].live()?, peer, report).await?;
-                let (name, incarnation) = (peer.identity.name.clone(), peer.identity.incarnation.clone());
+                let name = peer.identity.name.clone();
+                let incarnation = peer.identity.incarnation.clone();
                 regions[here].update_record(installation, |record| {
-                    drop(record.peers.insert(name, incarnation))
+                    record.peers.insert(name, incarnation);
                 })?;
             }
             let names = format!("{} and {}", regions[first].name, regions[second].name);
-            match changed {
-                true => report.done(Step::Pair, &format!("paired {names}"))?,
-                false => report.skipped(Step::Pair, &format!("{names} are already paired"))?,
+            if changed {
+                report.done(Step::Pair, &format!("paired {names}"))?;
+            } else {
+                report.skipped(Step::Pair, &format!("{names} are already paired"))?;
             }
         }
     }
@@ -208,7 +212,8 @@ async fn pin(
     peer: &LiveRegion,
     report: &mut Report,
 ) -> Result<bool, Failure> {
-    let (name, peer_name) = (&region.identity.name, &peer.identity.name);
+    let name = &region.identity.name;
+    let peer_name = &peer.identity.name;
     if let Some((_, endpoints)) = region.pin_of(peer_name) {
         let follows_published = region.pairs.iter().any(|pair| {
             let is_peer = pair

@@ -44,9 +44,9 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
         query_nodes(installation, &nodes).await
     });
     let statuses = statuses.await?;
-    statuses
-        .iter()
-        .try_for_each(|node| check_identity(installation, node))?;
+    for node in &statuses {
+        check_identity(installation, node)?;
+    }
     let mut copies = Vec::new();
     for region in statuses.chunk_by(|a, b| a.0.region == b.0.region) {
         let Some((source, held)) = find_source(installation, region)? else {
@@ -114,15 +114,16 @@ fn find_source<'a>(
         .is_some();
     let has_nothing = |(_, status): &NodeStatus| is_sealed(status) && seals_of(status).next().is_none();
     if installation.topology.seal_section(name).is_some() && region.iter().all(has_nothing) {
-        match existed {
-            true => refuse(
+        if existed {
+            refuse(
                 &format!("no node of {name} has seals, but the region existed before"),
                 &format!("If a node still has its data, run `kmsd seal import` on it. Otherwise: {RESTORE}"),
-            )?,
-            false => refuse(
+            )?;
+        } else {
+            refuse(
                 &format!("{name} has no root key yet"),
                 "On exactly one of its nodes, run `kmsd seal init --config kmsd.toml`. Then run this command again.",
-            )?,
+            )?;
         }
     }
     for pair in holders.windows(2) {
@@ -131,12 +132,11 @@ fn find_source<'a>(
         {
             refuse(
                 &format!("{one} and {other} have seals of different root keys"),
-                match existed {
-                    true => "Unseal the region with `kmsctl seal unseal`, and run this command again.",
-                    false => {
-                        "Run `kmsd seal init` on only one node. Stop the others, empty their data folders, \
-                              and start them again."
-                    }
+                if existed {
+                    "Unseal the region with `kmsctl seal unseal`, and run this command again."
+                } else {
+                    "Run `kmsd seal init` on only one node. Stop the others, empty their data folders, \
+                     and start them again."
                 },
             )?;
         }

@@ -179,7 +179,8 @@ pub(super) async fn query_nodes(
     }
     let mut results = queries.join_all().await;
     results.sort_by_key(|(index, _)| *index);
-    let (mut statuses, mut unreachable) = (Vec::new(), Vec::new());
+    let mut statuses = Vec::new();
+    let mut unreachable = Vec::new();
     for (node, (_, result)) in nodes.iter().zip(results) {
         match result {
             Ok(status) => statuses.push((node.clone(), status)),

@@ -55,12 +55,12 @@ pub(in crate::commands) fn observe_one(
         own_certificates: own_certificates(context),
         ..ContextObservation::default()
     };
-    let connection = match session.has_endpoint() {
-        true => session.admin(TIMEOUT),
-        false if context.admin_endpoints.is_empty() => {
-            Err(Failure::Usage("it has no admin_endpoints".to_owned()))
-        }
-        false => session.admin_of(name, TIMEOUT),
+    let connection = if session.has_endpoint() {
+        session.admin(TIMEOUT)
+    } else if context.admin_endpoints.is_empty() {
+        Err(Failure::Usage("it has no admin_endpoints".to_owned()))
+    } else {
+        session.admin_of(name, TIMEOUT)
     };
     observe_context(observation, connection)
 }
@@ -143,7 +143,9 @@ async fn observe_context(
         }
     }
     observation.nodes = nodes;
-    if let Some(connection) = best.filter(|_| observation.needs_legacy_responses()) {
+    if let Some(connection) = best
+        && observation.needs_legacy_responses()
+    {
         observation.legacy = Box::pin(query_legacy(connection)).await;
     }
     observation

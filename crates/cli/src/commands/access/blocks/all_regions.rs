@@ -16,12 +16,14 @@ use crate::session::{Session, TIMEOUT};
 type Outcomes<T> = Vec<(String, Result<T, Failure>)>;
 
 pub(super) async fn add(session: &Session, who: &str, reason: &str) -> Result<(), Failure> {
-    let (identity, reason) = (who.to_owned(), reason.to_owned());
+    let identity = who.to_owned();
+    let reason = reason.to_owned();
     let outcomes = in_all_regions(session, async move |region| {
         super::add(&region, &identity, &reason, true).await
     })
     .await?;
-    let shared_with: Vec<String> = (outcomes.iter())
+    let shared_with: Vec<String> = outcomes
+        .iter()
         .filter_map(|(_, outcome)| outcome.as_ref().ok().filter(|response| response.is_shared))
         .flat_map(|response| response.partners.clone())
         .collect();
@@ -53,7 +55,8 @@ async fn in_all_regions<T: 'static>(
     let peers = sites.map(|peer| (peer.region.clone(), session.admin_of(&peer.region, TIMEOUT)));
     let regions = own.into_iter().chain(peers);
     let calls = regions.map(|(region, connection)| {
-        let (call, cluster) = (call.clone(), known.cluster.clone());
+        let call = call.clone();
+        let cluster = known.cluster.clone();
         async move {
             let checked = async {
                 let connection = connection?;
@@ -75,7 +78,8 @@ async fn in_all_regions<T: 'static>(
 
 /// Queries the selected region or, if that is down, one that is paired with it.
 async fn first_region(session: &Session) -> Result<(Connection, RegionStatusResponse), Failure> {
-    let (selected, connection) = (session.context_name()?, session.admin(TIMEOUT)?);
+    let selected = session.context_name()?;
+    let connection = session.admin(TIMEOUT)?;
     let failure = match query_node(&connection).await {
         Ok(node) if node.health.is_some() => return Ok((connection, node)),
         Ok(_) => Failure::Incomplete("Health"),
@@ -105,7 +109,9 @@ fn report<T>(
     result: &str,
     shared_with: &[String],
 ) -> Result<(), Failure> {
-    let (mut confirmed, mut failed, mut approvals) = (Vec::new(), Vec::new(), Vec::new());
+    let mut confirmed = Vec::new();
+    let mut failed = Vec::new();
+    let mut approvals = Vec::new();
     for (region, outcome) in outcomes {
         match outcome {
             Ok(_) => confirmed.push(region),
@@ -132,9 +138,10 @@ fn report<T>(
         return Ok(());
     }
     let lines = failed.iter().map(|(region, failure)| {
-        let next = match shared_with.contains(region) {
-            true => "Its stand-in partner sends it the block. Repeat the command later to confirm that.",
-            false => "Repeat the command when it is reachable.",
+        let next = if shared_with.contains(region) {
+            "Its stand-in partner sends it the block. Repeat the command later to confirm that."
+        } else {
+            "Repeat the command when it is reachable."
         };
         format!("{region} has not confirmed: {failure}\n  {next}")
     });

@@ -42,14 +42,13 @@ impl Check {
                 [&POLICY_COLUMNS[..], &FINDING_COLUMNS].concat(),
             ),
         };
-        output::print(
-            session.format(),
-            &json!({ "Findings": findings }),
-            || match findings.is_empty() {
-                true => "no problems found".to_owned(),
-                false => output::list(&findings, &columns),
-            },
-        )?;
+        output::print(session.format(), &json!({ "Findings": findings }), || {
+            if findings.is_empty() {
+                "no problems found".to_owned()
+            } else {
+                output::list(&findings, &columns)
+            }
+        })?;
         match findings.len() {
             0 => Ok(()),
             count => Err(Failure::PolicyProblems(count)),
@@ -71,7 +70,8 @@ impl Check {
 }
 
 async fn check_account(session: &Session) -> Result<Vec<Value>, Failure> {
-    let (mut findings, mut parameters) = (Vec::new(), BTreeMap::new());
+    let mut findings = Vec::new();
+    let mut parameters = BTreeMap::new();
     loop {
         let page = iam::call(session, "CheckAccountPolicies", parameters).await?;
         findings.extend_from_slice(rows(&page, "Findings"));

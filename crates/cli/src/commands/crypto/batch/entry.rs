@@ -187,9 +187,10 @@ impl Entry {
     pub(super) fn write_result(&self, is_text: bool, out: &mut Vec<u8>) -> serde_json::Result<()> {
         let blobs = self.outcome.as_ref().ok();
         let plaintext = blobs.and_then(|blobs| blobs.plaintext.as_ref()).map(|bytes| {
-            Zeroizing::new(match is_text {
-                true => String::from_utf8_lossy(bytes).into_owned(),
-                false => STANDARD.encode(bytes.as_slice()),
+            Zeroizing::new(if is_text {
+                String::from_utf8_lossy(bytes).into_owned()
+            } else {
+                STANDARD.encode(bytes.as_slice())
             })
         });
         let ciphertext = blobs.and_then(|blobs| blobs.ciphertext.as_ref());
@@ -302,11 +303,10 @@ impl<'a> Members<'a> {
         }
         let mut json = serde_json::Deserializer::from_str(text.trim_end());
         let members = Self::deserialize(&mut json).map_err(|error| {
-            LineError::malformed(match error.is_eof() {
-                true => {
-                    "the JSON object is incomplete: put one object on each line, as `jq -c` does".to_owned()
-                }
-                false => format!("invalid JSON at column {}", error.column()),
+            LineError::malformed(if error.is_eof() {
+                "the JSON object is incomplete: put one object on each line, as `jq -c` does".to_owned()
+            } else {
+                format!("invalid JSON at column {}", error.column())
             })
         })?;
         json.end().map_err(|error| {

@@ -78,9 +78,11 @@ impl<R: Read> Lines<R> {
             None if self.is_at_end && (self.is_too_long || !unread.is_empty()) => unread.len(),
             None => return None,
         };
-        let line = match std::mem::take(&mut self.is_too_long) {
-            true => Err("the line is longer than 256 KiB: put each JSON object on a line of its own"),
-            false => decode(self.encoding, &unread[..length]),
+        let was_too_long = std::mem::take(&mut self.is_too_long);
+        let line = if was_too_long {
+            Err("the line is longer than 256 KiB: put each JSON object on a line of its own")
+        } else {
+            decode(self.encoding, &unread[..length])
         };
         self.start += length;
         self.position += length as u64;

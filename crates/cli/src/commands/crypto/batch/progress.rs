@@ -108,7 +108,8 @@ impl Progress {
     }
 
     fn line(&self, elapsed: Duration, retry_cause: Option<&str>) -> String {
-        let (failed, mut line) = (self.failed_count(), String::new());
+        let failed = self.failed_count();
+        let mut line = String::new();
         if let Some(percent) = self
             .length
             .and_then(|length| (self.position * 100).checked_div(length))
@@ -133,7 +134,8 @@ impl Progress {
 
     /// Formats the counts, such as "3 lines: 2 succeeded, 1 failed (1 DisabledException)".
     pub(super) fn summary(&self) -> String {
-        let (succeeded, failed) = (self.succeeded, self.failed_count());
+        let succeeded = self.succeeded;
+        let failed = self.failed_count();
         let counts = format!("{}: {succeeded} succeeded", count(succeeded + failed, "line"));
         let causes: Vec<String> = self
             .failed

@@ -38,13 +38,12 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
-        let (file, cannot_read) = match payload::is_standard(path) {
+        let (file, cannot_read) = if payload::is_standard(path) {
             // The descriptor is read directly, because `Stdin` would keep plaintexts in its buffer.
-            true => (
-                io::stdin().as_fd().try_clone_to_owned().map(File::from),
-                "cannot read standard input".to_owned(),
-            ),
-            false => (File::open(path), format!("cannot read {}", path.display())),
+            let file = io::stdin().as_fd().try_clone_to_owned().map(File::from);
+            (file, "cannot read standard input".to_owned())
+        } else {
+            (File::open(path), format!("cannot read {}", path.display()))
         };
         let file = file.map_err(Failure::local(&cannot_read))?;
         Ok(Self { file, cannot_read })
@@ -95,16 +94,22 @@ fn read(
             };
             let bytes = entry.bytes();
             let is_full = batch.entries.len() == BATCH_ITEMS_MAX || batch.bytes + bytes > BATCH_BYTES_MAX;
-            if is_full && !flush(&mut batch) {
-                return Ok(());
+            if is_full {
+                let wants_more = flush(&mut batch);
+                if !wants_more {
+                    return Ok(());
+                }
             }
             batch.entries.push(entry);
             batch.bytes += bytes;
             batch.position = lines.position;
         }
         // The writer of a pipe may wait for these results before it writes more.
-        if is_stream && !flush(&mut batch) {
-            return Ok(());
+        if is_stream {
+            let wants_more = flush(&mut batch);
+            if !wants_more {
+                return Ok(());
+            }
         }
     }
     // A run that was interrupted after its last result resumes at the line after the last.

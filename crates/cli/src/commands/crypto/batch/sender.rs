@@ -58,7 +58,8 @@ impl Sender {
     pub(super) async fn complete(&self, entries: &mut [Entry]) -> Result<(), Failure> {
         let mut pending: VecDeque<&mut Entry> =
             entries.iter_mut().filter(|entry| entry.outcome.is_ok()).collect();
-        let (mut items_max, mut pause) = (BATCH_ITEMS_MAX, FIRST_PAUSE);
+        let mut items_max = BATCH_ITEMS_MAX;
+        let mut pause = FIRST_PAUSE;
         while !pending.is_empty() {
             let items: Vec<&Item> = pending.iter().take(items_max).map(|entry| &entry.item).collect();
             let outcomes = match self.call_any_node(&items).await {
@@ -74,7 +75,8 @@ impl Sender {
                 Err(failure) if is_unsupported(&failure) => return Err(Failure::NoBatches),
                 Err(failure) => return Err(failure),
             };
-            let (mut finished, mut cause) = (0, None);
+            let mut finished = 0;
+            let mut cause = None;
             for outcome in outcomes {
                 let Some(entry) = pending.pop_front() else { break };
                 entry.outcome = outcome;

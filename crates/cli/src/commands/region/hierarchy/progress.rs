@@ -57,11 +57,12 @@ impl Patience {
             Some(waits_for(rotation).join("; "))
         });
         let keys = keys.await?;
-        match keys.root_key_id == id || keys.former_root_keys.iter().any(|key| key.id == id) {
-            true => Ok(keys),
-            false => Err(Failure::PartlyDone(format!(
+        if keys.root_key_id == id || keys.former_root_keys.iter().any(|key| key.id == id) {
+            Ok(keys)
+        } else {
+            Err(Failure::PartlyDone(format!(
                 "the rotation to root key {id} was cancelled"
-            ))),
+            )))
         }
     }
 
@@ -73,8 +74,10 @@ impl Patience {
         remaining: impl Fn(&KeyHierarchy) -> Option<String>,
     ) -> Result<KeyHierarchy, Failure> {
         let nodes = session.admin(TIMEOUT)?;
-        let (mut last, mut changed_at) = (String::new(), Instant::now());
-        let (mut shown, mut shown_at) = (String::new(), Instant::now());
+        let mut last = String::new();
+        let mut changed_at = Instant::now();
+        let mut shown = String::new();
+        let mut shown_at = Instant::now();
         loop {
             let status = nodes.call(RegionStatusRequest {}).await.ok();
             let status = status.filter(|status| status.not_serving_reason.is_none());
@@ -89,7 +92,8 @@ impl Patience {
                 }
             };
             if work != last {
-                (last, changed_at) = (work, Instant::now());
+                last = work;
+                changed_at = Instant::now();
             }
             if changed_at.elapsed() >= self.wait {
                 return Err(Failure::RotationWaiting(format!(
@@ -98,7 +102,8 @@ impl Patience {
             }
             if last != shown && shown_at.elapsed() >= REPORT_INTERVAL {
                 output::print_stderr(&format!("In progress: {last}"));
-                (shown, shown_at) = (last.clone(), Instant::now());
+                shown = last.clone();
+                shown_at = Instant::now();
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -121,9 +126,10 @@ pub(in crate::commands) fn time(at: Option<Timestamp>) -> String {
 
 /// Describes what a root key rotation is waiting for.
 fn waits_for(rotation: &RootKeyRotation) -> Vec<String> {
-    let task = match rotation.committed {
-        true => "erase the old root key",
-        false => "seal the new root key",
+    let task = if rotation.committed {
+        "erase the old root key"
+    } else {
+        "seal the new root key"
     };
     let mut waits = Vec::new();
     if !rotation.unconfirmed_seals.is_empty() {
@@ -153,7 +159,8 @@ fn waits_for(rotation: &RootKeyRotation) -> Vec<String> {
 fn describe(keys: &KeyHierarchy) -> Vec<String> {
     let mut lines = vec![format!("Root key      {}", keys.root_key_id)];
     if let Some(rotation) = &keys.root_key_rotation {
-        let (old, new) = (&rotation.old_root_key_id, &rotation.new_root_key_id);
+        let old = &rotation.old_root_key_id;
+        let new = &rotation.new_root_key_id;
         lines.push(format!("  The rotation from {old} to {new} is:"));
         lines.extend(waits_for(rotation).iter().map(|wait| format!("  - {wait}")));
     }
