@@ -52,32 +52,8 @@ pub(super) async fn create(
     };
     let admin = &home.live()?.admin;
     let files = AwsFiles::new(installation);
-    let keys = list_access_keys(admin, id).await?;
-    let saved = files.read_credentials()?;
-    let credentials = match saved {
-        Some(saved) => {
-            report.skipped(
-                Step::AccessKey,
-                &format!("access key {} is already saved", saved.id),
-            )?;
-            saved
-        }
-        None if keys.is_empty() || files.pending.exists() => {
-            let created = create_access_key(installation, admin, &files).await?;
-            let message = format!(
-                "created access key {} for {}",
-                created.id,
-                principal(installation)
-            );
-            report.done(Step::AccessKey, &message)?;
-            created
-        }
-        None => {
-            let message = format!(
-                "account {id} already had its first access key; `kmsctl access-keys create` creates another"
-            );
-            return report.skipped(Step::AccessKey, &message);
-        }
+    let Some(credentials) = ensure_access_key(installation, admin, &files, id, report).await? else {
+        return Ok(());
     };
     let has_new_profiles = files.add_profiles(&credentials)?;
     if files.pending.exists() {
@@ -137,6 +113,44 @@ async fn ensure_account(
         &format!("created account {id} in {}", account.home_region),
     )?;
     Ok(account)
+}
+
+/// Returns the saved access key of account `id`, or creates its first one. Returns `None` if the account
+/// already had an access key that is not saved here.
+async fn ensure_access_key(
+    installation: &Installation,
+    admin: &Connection,
+    files: &AwsFiles<'_>,
+    id: &str,
+    report: &mut Report,
+) -> Result<Option<Credentials>, Failure> {
+    let keys = list_access_keys(admin, id).await?;
+    match files.read_credentials()? {
+        Some(saved) => {
+            report.skipped(
+                Step::AccessKey,
+                &format!("access key {} is already saved", saved.id),
+            )?;
+            Ok(Some(saved))
+        }
+        None if keys.is_empty() || files.pending.exists() => {
+            let created = create_access_key(installation, admin, files).await?;
+            let message = format!(
+                "created access key {} for {}",
+                created.id,
+                principal(installation)
+            );
+            report.done(Step::AccessKey, &message)?;
+            Ok(Some(created))
+        }
+        None => {
+            let message = format!(
+                "account {id} already had its first access key; `kmsctl access-keys create` creates another"
+            );
+            report.skipped(Step::AccessKey, &message)?;
+            Ok(None)
+        }
+    }
 }
 
 async fn create_access_key(

@@ -27,29 +27,9 @@ pub(super) async fn complete(
         .max_by_key(|council| council.resolution)
         .cloned()
         .unwrap_or_default();
-    // A witness proposes nothing.
-    let sites = || {
-        regions
-            .iter()
-            .filter(|region| !installation.topology.is_witness(&region.name))
-    };
     let initial_resolution = council.resolution;
     if initial_resolution == 0 {
-        wait_for_heartbeats(installation, regions).await?;
-        let admin = &sites()
-            .next()
-            .ok_or(Failure::Incomplete("Members"))?
-            .live()?
-            .admin;
-        let request = FormCouncilRequest {
-            reason: REASON.to_owned(),
-        };
-        let attempt = async || admin.call(request.clone()).await;
-        council = installation
-            .retry("the council to form", attempt)
-            .await?
-            .council
-            .unwrap_or_default();
+        council = form(installation, regions).await?;
         report.done(
             Step::Council,
             &format!("formed the council of {}", member_names(&council)),
@@ -67,18 +47,7 @@ pub(super) async fn complete(
             ));
             continue;
         }
-        wait_for_heartbeats(installation, regions).await?;
-        let member = sites().find(|region| is_member(&council, region));
-        let admin = &member.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
-        let request = AdmitToCouncilRequest {
-            region: name.clone(),
-            reason: REASON.to_owned(),
-        };
-        let attempt = async || admin.call(request.clone()).await;
-        let admitted = installation
-            .retry(&format!("the council to admit {name}"), attempt)
-            .await?;
-        council = admitted.council.unwrap_or_default();
+        council = admit(installation, regions, &council, name).await?;
         report.done(Step::Council, &format!("admitted {name} to the council"))?;
     }
     if council.resolution == initial_resolution {
@@ -88,18 +57,67 @@ pub(super) async fn complete(
         )?;
     }
     for region in regions.iter_mut().filter(|region| is_member(&council, region)) {
-        let admin = &region.live()?.admin;
-        let attempt = async || {
-            let known = read_council(admin).await?.resolution;
-            ready_if(known >= council.resolution, || {
-                format!("its newest resolution is {known}")
-            })
-        };
-        let goal = format!("{} to receive resolution {}", region.name, council.resolution);
-        installation.retry(&goal, attempt).await?;
+        wait_for_resolution(installation, region, council.resolution).await?;
         region.update_record(installation, |record| record.joined_council = true)?;
     }
     Ok(())
+}
+
+/// The regions that can propose a resolution. A witness proposes nothing.
+fn sites<'a>(installation: &Installation, regions: &'a [Region]) -> impl Iterator<Item = &'a Region> {
+    regions
+        .iter()
+        .filter(|region| !installation.topology.is_witness(&region.name))
+}
+
+/// Has the first site form the council.
+async fn form(installation: &Installation, regions: &[Region]) -> Result<Council, Failure> {
+    wait_for_heartbeats(installation, regions).await?;
+    let site = sites(installation, regions).next();
+    let admin = &site.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
+    let request = FormCouncilRequest {
+        reason: REASON.to_owned(),
+    };
+    let attempt = async || admin.call(request.clone()).await;
+    let formed = installation.retry("the council to form", attempt).await?;
+    Ok(formed.council.unwrap_or_default())
+}
+
+/// Has a site in `council` admit the region `name`. Returns the new council.
+async fn admit(
+    installation: &Installation,
+    regions: &[Region],
+    council: &Council,
+    name: &str,
+) -> Result<Council, Failure> {
+    wait_for_heartbeats(installation, regions).await?;
+    let member = sites(installation, regions).find(|region| is_member(council, region));
+    let admin = &member.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
+    let request = AdmitToCouncilRequest {
+        region: name.to_owned(),
+        reason: REASON.to_owned(),
+    };
+    let attempt = async || admin.call(request.clone()).await;
+    let admitted = installation
+        .retry(&format!("the council to admit {name}"), attempt)
+        .await?;
+    Ok(admitted.council.unwrap_or_default())
+}
+
+async fn wait_for_resolution(
+    installation: &Installation,
+    region: &Region,
+    resolution: u64,
+) -> Result<(), Failure> {
+    let admin = &region.live()?.admin;
+    let attempt = async || {
+        let known = read_council(admin).await?.resolution;
+        ready_if(known >= resolution, || {
+            format!("its newest resolution is {known}")
+        })
+    };
+    let goal = format!("{} to receive resolution {resolution}", region.name);
+    installation.retry(&goal, attempt).await
 }
 
 /// Waits until every region reaches each of its peers. A vote would otherwise fail without showing which

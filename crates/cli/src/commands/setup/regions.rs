@@ -8,7 +8,7 @@ use kms_setup::topology::{Listener, Node};
 
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
-use super::survey::{CALL_TIMEOUT, LiveRegion, Region, query_nodes};
+use super::survey::{CALL_TIMEOUT, LiveRegion, NodeStatus, Region, query_nodes};
 use crate::commands::approve;
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
@@ -25,39 +25,11 @@ pub(super) async fn bootstrap(
         report.skipped(Step::Bootstrap, &format!("{name} is already bootstrapped"))?;
         check_membership(region, report)
     } else {
-        let stores = region.stores();
-        let topology = &installation.topology;
-        region.update_record(installation, |record| {
-            record.bootstrap_stores = stores;
-            record.must_require_backup = topology.backup.is_some() && !topology.is_development();
-        })?;
-        let result = send_bootstrap(installation, region).await;
-        if result
-            .as_ref()
-            .is_err_and(|failure| matches!(failure.exit_code(), ExitCode::Refused | ExitCode::Conflict))
-        {
-            // The region was not created, so the operator may empty the disks while fixing the cause.
-            region.update_record(installation, |record| record.bootstrap_stores.clear())?;
-        }
-        result?;
+        create(installation, region).await?;
         report.done(Step::Bootstrap, &format!("bootstrapped {name}"))?;
         region.nodes.iter().map(|(node, _)| node.clone()).collect()
     };
-    let goal = format!("the nodes of {name} to serve");
-    let statuses = installation.retry(&goal, async || {
-        let statuses = query_nodes(installation, &serving).await?;
-        for (node, status) in &statuses {
-            let reason = status.not_serving_reason.as_deref();
-            ready_if(reason.is_none() && !status.incarnation.is_empty(), || {
-                format!(
-                    "{node}: {}",
-                    reason.unwrap_or("it has not received the region's log")
-                )
-            })?;
-        }
-        Ok(statuses)
-    });
-    region.nodes = statuses.await?;
+    region.nodes = wait_until_serving(installation, &name, &serving).await?;
     if region.live.is_none() {
         region.live = Some(LiveRegion::read(installation, region).await?);
     }
@@ -71,6 +43,47 @@ pub(super) async fn bootstrap(
             };
         }
     })
+}
+
+/// Records the disks of a new region, and then bootstraps it on them.
+async fn create(installation: &Installation, region: &mut Region) -> Result<(), Failure> {
+    let stores = region.stores();
+    let topology = &installation.topology;
+    region.update_record(installation, |record| {
+        record.bootstrap_stores = stores;
+        record.must_require_backup = topology.backup.is_some() && !topology.is_development();
+    })?;
+    let result = send_bootstrap(installation, region).await;
+    if let Err(failure) = &result
+        && matches!(failure.exit_code(), ExitCode::Refused | ExitCode::Conflict)
+    {
+        // The region was not created, so the operator may empty the disks while fixing the cause.
+        region.update_record(installation, |record| record.bootstrap_stores.clear())?;
+    }
+    result
+}
+
+/// Waits until these nodes of the region `name` have its log and serve requests.
+async fn wait_until_serving(
+    installation: &Installation,
+    name: &str,
+    nodes: &[Node],
+) -> Result<Vec<NodeStatus>, Failure> {
+    let goal = format!("the nodes of {name} to serve");
+    let statuses = installation.retry(&goal, async || {
+        let statuses = query_nodes(installation, nodes).await?;
+        for (node, status) in &statuses {
+            let reason = status.not_serving_reason.as_deref();
+            ready_if(reason.is_none() && !status.incarnation.is_empty(), || {
+                format!(
+                    "{node}: {}",
+                    reason.unwrap_or("it has not received the region's log")
+                )
+            })?;
+        }
+        Ok(statuses)
+    });
+    statuses.await
 }
 
 async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use std::path::Path;
 use kms_proto::admin::v1::{ExportSealsRequest, InstallSealsRequest, RegionStatusResponse, SealStatus};
 use kms_seal::{Provider, parse_root_key_file};
 use kms_setup::record::RegionRecord;
-use kms_setup::topology::Topology;
+use kms_setup::topology::{Node, Topology};
 use zeroize::Zeroizing;
 
 use super::guards::{RESTORE, check_identity, refuse};
@@ -72,20 +72,25 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
         }
     }
     for (source, node) in copies {
-        let from = installation.connect(&source.region, [source], CALL_TIMEOUT)?;
-        let to = installation.connect(&node.region, [node], CALL_TIMEOUT)?;
-        let copy = async || {
-            let seals = from.call(ExportSealsRequest {}).await?.seals;
-            to.call(InstallSealsRequest { seals }).await
-        };
-        installation
-            .retry(&format!("{node} to accept the seals"), copy)
-            .await?;
+        copy_seals(installation, source, node).await?;
         report.done(
             Step::Seals,
             &format!("copied the seals of node {} to {node}", source.id),
         )?;
     }
+    Ok(())
+}
+
+async fn copy_seals(installation: &Installation, source: &Node, node: &Node) -> Result<(), Failure> {
+    let from = installation.connect(&source.region, [source], CALL_TIMEOUT)?;
+    let to = installation.connect(&node.region, [node], CALL_TIMEOUT)?;
+    let copy = async || {
+        let seals = from.call(ExportSealsRequest {}).await?.seals;
+        to.call(InstallSealsRequest { seals }).await
+    };
+    installation
+        .retry(&format!("{node} to accept the seals"), copy)
+        .await?;
     Ok(())
 }
 
