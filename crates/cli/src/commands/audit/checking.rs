@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kms_proto::admin::v1::{
     AcknowledgeAuditTrailLossRequest, GetRegionIdentityRequest, ReadAuditTrailRequest,
-    ReadAuditTrailResponse, RegionStatusRequest,
+    ReadAuditTrailResponse, RegionStatusRequest, RegionStatusResponse,
 };
 use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
 use serde_json::{Value, json};
@@ -196,6 +196,39 @@ async fn read_all(
     on_line: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<Verifier, Failure> {
     let status = connection.call(RegionStatusRequest {}).await?;
+    let mut verifier = region_verifier(connection, &status, witness).await?;
+    let mut left = find_trails(connection, &status, sources).await?;
+    while let Some((place, Unread { holder, from, last })) =
+        left.iter_mut().find(|(_, unread)| unread.from <= unread.last)
+    {
+        let response = read(connection, *holder, place.1, *from).await?;
+        for line in response.lines.split(|byte| *byte == b'\n') {
+            // Ignore lines written since reading started, including this command's own audit records.
+            if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
+                verifier.line(line);
+                on_line(line)?;
+            }
+        }
+        *from = response.next.min(last.saturating_add(1));
+        if response.lines.is_empty() {
+            let ended = *place;
+            left.remove(&ended);
+        }
+        // One node's trail may refer to lines that another node wrote later. Read those too, or the other
+        // trail would appear truncated.
+        for ((_, trail), unread) in &mut left {
+            unread.last = verifier.seen_up_to(&status.region, *trail).max(unread.last);
+        }
+    }
+    Ok(verifier)
+}
+
+/// Creates a verifier that knows the region's signing key, its members, and what `witness` has recorded.
+async fn region_verifier(
+    connection: &Connection,
+    status: &RegionStatusResponse,
+    witness: Option<&Verifier>,
+) -> Result<Verifier, Failure> {
     let identity = connection.call(GetRegionIdentityRequest {}).await?;
     let key = identity.identity.unwrap_or_default().signing_public_key;
     let key = base16ct::lower::encode_string(&key);
@@ -210,8 +243,24 @@ async fn read_all(
             )));
         }
     }
-    let members = || status.members.iter().map(|member| member.node_id);
-    verifier.set_members(region, members().collect());
+    verifier.set_members(
+        region,
+        status.members.iter().map(|member| member.node_id).collect(),
+    );
+    Ok(verifier)
+}
+
+/// A trail's place in the order of reading: its node if that is a former member, and the trail's id.
+type Place = (Option<Reverse<u64>>, u64);
+
+/// Finds the longest copy of each trail that `sources` selects.
+async fn find_trails(
+    connection: &Connection,
+    status: &RegionStatusResponse,
+    sources: &Sources,
+) -> Result<BTreeMap<Place, Unread>, Failure> {
+    let region = &status.region;
+    let members = status.members.iter().map(|member| member.node_id);
     // Read current members first, then former nodes from newest to oldest: a trail may name the key that
     // signed older ones.
     let order = |trail: u64, holder: u64| {
@@ -219,7 +268,7 @@ async fn read_all(
         (former, trail)
     };
     let mut left: BTreeMap<_, Unread> = BTreeMap::new();
-    for holder in members().filter(|node| sources.includes(region, *node)) {
+    for holder in members.filter(|node| sources.includes(region, *node)) {
         let own = read(connection, holder, holder, u64::MAX).await?;
         let mut trails = vec![(holder, own.last)];
         for trail in own
@@ -246,29 +295,7 @@ async fn read_all(
             }
         }
     }
-    while let Some((place, Unread { holder, from, last })) =
-        left.iter_mut().find(|(_, unread)| unread.from <= unread.last)
-    {
-        let response = read(connection, *holder, place.1, *from).await?;
-        for line in response.lines.split(|byte| *byte == b'\n') {
-            // Ignore lines written since reading started, including this command's own audit records.
-            if !line.is_empty() && link_of(line).is_none_or(|link| link.sequence <= *last) {
-                verifier.line(line);
-                on_line(line)?;
-            }
-        }
-        *from = response.next.min(last.saturating_add(1));
-        if response.lines.is_empty() {
-            let ended = *place;
-            left.remove(&ended);
-        }
-        // One node's trail may refer to lines that another node wrote later. Read those too, or the other
-        // trail would appear truncated.
-        for ((_, trail), unread) in &mut left {
-            unread.last = verifier.seen_up_to(region, *trail).max(unread.last);
-        }
-    }
-    Ok(verifier)
+    Ok(left)
 }
 
 pub(super) async fn read(

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::archive::{Archive, ms_of};
 use super::checking::time;
 use super::{TIMEOUT, listing, page};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Column};
 use crate::pages;
@@ -296,16 +297,7 @@ impl Revocations {
             return Ok(None);
         };
         // The archive may not have the note of the restore yet.
-        let request = SearchAuditTrailRequest {
-            filter: Some(AuditFilter {
-                event_name: Some("RegionRestored".to_owned()),
-                ..AuditFilter::default()
-            }),
-            limit: Some(1),
-            marker: None,
-        };
-        let notes = page(&connection, request).await?.events;
-        let restore = notes.first().and_then(|note| Restore::of(note.record.as_bytes()));
+        let restore = latest_restore(&connection).await?;
         let catalog = source.catalog(&[], Some(&region), restore).await?;
         let origins = catalog.origins();
         let restore = origins
@@ -354,6 +346,20 @@ impl Revocations {
     pub(crate) fn into_json(self) -> Value {
         self.0
     }
+}
+
+/// Reads the note of the region's latest restore from its nodes' trails.
+async fn latest_restore(connection: &Connection) -> Result<Option<Restore>, Failure> {
+    let request = SearchAuditTrailRequest {
+        filter: Some(AuditFilter {
+            event_name: Some("RegionRestored".to_owned()),
+            ..AuditFilter::default()
+        }),
+        limit: Some(1),
+        marker: None,
+    };
+    let notes = page(connection, request).await?.events;
+    Ok(notes.first().and_then(|note| Restore::of(note.record.as_bytes())))
 }
 
 impl fmt::Display for Revocations {

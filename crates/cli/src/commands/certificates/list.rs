@@ -44,73 +44,15 @@ pub(crate) struct List {
     authorities: Option<PathBuf>,
 }
 
+/// The holder, kind and path of each certificate file to list.
+type Files = BTreeSet<(String, &'static str, PathBuf)>;
+
 impl List {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let mut files = BTreeSet::new();
-        let mut unlisted = BTreeMap::new();
-        if let (Some(plan), Some(out)) = (&self.plan, &self.out) {
-            check_out(out)?;
-            let topology = Topology::read(plan).map_err(usage)?;
-            let authorities = self
-                .authorities
-                .clone()
-                .unwrap_or_else(|| out.join("authorities"));
-            if !authorities.is_dir() {
-                output::print_stderr(
-                    "warning: people who have left the topology may be missing. Pass the CAs' folder with --authorities.",
-                );
-            }
-            let signer = Signer {
-                topology: &topology,
-                authorities: &authorities,
-                keeps_copies: false,
-            };
-            unlisted = unlisted_certificates(&signer, out).map_err(usage)?;
-            let clients = topology.kmip_profiles(out).map_err(usage)?;
-            for profile in topology.personal_profiles().into_iter().chain(clients) {
-                files.insert((
-                    profile.holder.clone(),
-                    profile.kind,
-                    profile.files(out).certificate,
-                ));
-            }
-        }
-        let mut nodes = Vec::new();
-        let mut selected = None;
-        if session.selects_context_or_node() {
-            selected = Some(session.context_name()?);
-            nodes = session.admin(TIMEOUT)?.split();
-        }
-        for (name, context) in &session.config().contexts {
-            if selected.is_some_and(|selected| selected != name.as_str()) {
-                continue;
-            }
-            if selected.is_none() && !context.admin_endpoints.is_empty() {
-                nodes.extend(session.admin_of(name, TIMEOUT)?.split());
-            }
-            for (kind, path) in [
-                ("admin", &context.admin_certificate),
-                ("caller", &context.certificate),
-            ] {
-                files.extend(path.clone().map(|path| ("(you)".to_owned(), kind, path)));
-            }
-        }
-        let mut seen = BTreeSet::new();
-        nodes.retain(|(url, _)| seen.insert(url.clone()));
-        let queries = nodes.into_iter().map(|(url, connection)| async move {
-            Box::pin(query(&connection))
-                .await
-                .map_err(|failure| explain(&url, &failure))
-        });
-        let mut rows = Vec::new();
-        let mut errors = Vec::new();
-        let results = LocalSet::new().run_until(in_parallel(queries)).await;
-        for result in results {
-            match result {
-                Ok(found) => rows.extend(found),
-                Err(error) => errors.push(error),
-            }
-        }
+        let mut files = Files::new();
+        let unlisted = self.read_topology(&mut files)?;
+        let nodes = read_contexts(session, &mut files)?;
+        let (mut rows, mut errors) = query_all(nodes).await;
         for (holder, kind, path) in files {
             match Certificate::read(&path) {
                 Ok(certificate) => {
@@ -131,6 +73,86 @@ impl List {
         output::print(session.format(), &value, || output::list(&rows, COLUMNS))?;
         finish("list", &errors)
     }
+
+    /// Adds the files of the topology's people and KMIP clients to `files`. Returns, by holder, the
+    /// certificates that the topology no longer lists.
+    fn read_topology(&self, files: &mut Files) -> Result<BTreeMap<String, Certificate>, Failure> {
+        let (Some(plan), Some(out)) = (&self.plan, &self.out) else {
+            return Ok(BTreeMap::new());
+        };
+        check_out(out)?;
+        let topology = Topology::read(plan).map_err(usage)?;
+        let authorities = self
+            .authorities
+            .clone()
+            .unwrap_or_else(|| out.join("authorities"));
+        if !authorities.is_dir() {
+            output::print_stderr(
+                "warning: people who have left the topology may be missing. Pass the CAs' folder with --authorities.",
+            );
+        }
+        let signer = Signer {
+            topology: &topology,
+            authorities: &authorities,
+            keeps_copies: false,
+        };
+        let unlisted = unlisted_certificates(&signer, out).map_err(usage)?;
+        let clients = topology.kmip_profiles(out).map_err(usage)?;
+        for profile in topology.personal_profiles().into_iter().chain(clients) {
+            files.insert((
+                profile.holder.clone(),
+                profile.kind,
+                profile.files(out).certificate,
+            ));
+        }
+        Ok(unlisted)
+    }
+}
+
+/// Adds the user's own certificates to `files`. Returns the URL of each selected node, and a connection to it.
+fn read_contexts(session: &Session, files: &mut Files) -> Result<Vec<(String, Connection)>, Failure> {
+    let mut nodes = Vec::new();
+    let mut selected = None;
+    if session.selects_context_or_node() {
+        selected = Some(session.context_name()?);
+        nodes = session.admin(TIMEOUT)?.split();
+    }
+    for (name, context) in &session.config().contexts {
+        if selected.is_some_and(|selected| selected != name.as_str()) {
+            continue;
+        }
+        if selected.is_none() && !context.admin_endpoints.is_empty() {
+            nodes.extend(session.admin_of(name, TIMEOUT)?.split());
+        }
+        for (kind, path) in [
+            ("admin", &context.admin_certificate),
+            ("caller", &context.certificate),
+        ] {
+            files.extend(path.clone().map(|path| ("(you)".to_owned(), kind, path)));
+        }
+    }
+    let mut seen = BTreeSet::new();
+    nodes.retain(|(url, _)| seen.insert(url.clone()));
+    Ok(nodes)
+}
+
+/// Returns the rows of the nodes that responded, and the errors of the others.
+async fn query_all(nodes: Vec<(String, Connection)>) -> (Vec<Value>, Vec<String>) {
+    let queries = nodes.into_iter().map(|(url, connection)| async move {
+        Box::pin(query(&connection))
+            .await
+            .map_err(|failure| explain(&url, &failure))
+    });
+    let mut rows = Vec::new();
+    let mut errors = Vec::new();
+    let results = LocalSet::new().run_until(in_parallel(queries)).await;
+    for result in results {
+        match result {
+            Ok(found) => rows.extend(found),
+            Err(error) => errors.push(error),
+        }
+    }
+    (rows, errors)
 }
 
 async fn query(connection: &Connection) -> Result<Vec<Value>, Failure> {

@@ -19,7 +19,7 @@ use crate::commands::setup::usage;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::options::Options;
-use crate::output::{self, Column};
+use crate::output::{self, Column, Format};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -113,34 +113,9 @@ impl Renew {
             }
         }
         if let (Some(out), None) = (&self.out, &self.region) {
-            let clients = topology.kmip_profiles(out).unwrap_or_else(|error| {
-                run.errors.push(format!("{error:#}"));
-                Vec::new()
-            });
-            for profile in topology.personal_profiles().into_iter().chain(clients) {
-                if let Err(failure) = run.renew_person(&profile, out) {
-                    run.errors.push(explain(&profile.holder, &failure));
-                }
-            }
+            run.renew_people(out);
         }
-        let renewed = run.rows.iter().filter(|row| row["Result"] == "renewed").count();
-        let value = json!({
-            "Certificates": run.rows, "Renewed": renewed, "FilesToSend": run.to_send, "Errors": run.errors,
-        });
-        output::print(options.output, &value, || {
-            let mut text = format!(
-                "{}\n\nRenewed {}.",
-                output::list(&run.rows, COLUMNS),
-                count(renewed, "certificate")
-            );
-            if !run.to_send.is_empty() {
-                text += &format!(
-                    "\nSend these files, which are not secret, to their owners:\n  {}",
-                    run.to_send.join("\n  ")
-                );
-            }
-            text
-        })?;
+        run.print(options.output)?;
         finish("renew", &run.errors)
     }
 }
@@ -206,6 +181,41 @@ impl Run<'_> {
             self.record(profile, &listener, &current, &renewal)?;
         }
         Ok(())
+    }
+
+    /// Renews the certificates of people and KMIP clients, whose files are in `out`.
+    fn renew_people(&mut self, out: &Path) {
+        let topology = self.signer.topology;
+        let clients = topology.kmip_profiles(out).unwrap_or_else(|error| {
+            self.errors.push(format!("{error:#}"));
+            Vec::new()
+        });
+        for profile in topology.personal_profiles().into_iter().chain(clients) {
+            if let Err(failure) = self.renew_person(&profile, out) {
+                self.errors.push(explain(&profile.holder, &failure));
+            }
+        }
+    }
+
+    fn print(&self, format: Format) -> Result<(), Failure> {
+        let renewed = self.rows.iter().filter(|row| row["Result"] == "renewed").count();
+        let value = json!({
+            "Certificates": self.rows, "Renewed": renewed, "FilesToSend": self.to_send, "Errors": self.errors,
+        });
+        output::print(format, &value, || {
+            let mut text = format!(
+                "{}\n\nRenewed {}.",
+                output::list(&self.rows, COLUMNS),
+                count(renewed, "certificate")
+            );
+            if !self.to_send.is_empty() {
+                text += &format!(
+                    "\nSend these files, which are not secret, to their owners:\n  {}",
+                    self.to_send.join("\n  ")
+                );
+            }
+            text
+        })
     }
 
     fn renew_person(&mut self, profile: &Profile, out: &Path) -> Result<(), Failure> {

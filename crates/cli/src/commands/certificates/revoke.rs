@@ -169,18 +169,10 @@ async fn send(
             options.timeout.unwrap_or(TIMEOUT),
         )
     };
-    let queries = nodes.iter().map(connect).map(|connection| async move {
-        let connection = connection.ok()?;
-        let response = connection.call(GetCertificatesRequest {}).await.ok()?;
-        Certificate::parse(
-            &response
-                .certificates
-                .iter()
-                .find(|found| found.listener == "raft")?
-                .certificate,
-        )
-        .ok()
-    });
+    let queries = nodes
+        .iter()
+        .map(connect)
+        .map(|connection| async move { raft_certificate(&connection.ok()?).await });
     let certificates = LocalSet::new().run_until(in_parallel(queries)).await;
     let running: Vec<_> = nodes
         .iter()
@@ -210,4 +202,14 @@ async fn send(
         }
     }
     Ok(delivery)
+}
+
+/// Returns the certificate that a node presents to its peers, or `None` if the node does not provide it.
+async fn raft_certificate(connection: &Connection) -> Option<Certificate> {
+    let response = connection.call(GetCertificatesRequest {}).await.ok()?;
+    let raft = response
+        .certificates
+        .iter()
+        .find(|found| found.listener == "raft")?;
+    Certificate::parse(&raft.certificate).ok()
 }
