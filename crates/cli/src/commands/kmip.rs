@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1;
+use serde_json::Value;
 
 use crate::failure::Failure;
 use crate::output::Column;
@@ -151,28 +152,7 @@ impl KmipCommand {
                 };
                 message::of(&admin.call(request).await?)
             }
-            Self::Recover { id, activate } => {
-                let admin = session.admin(TIMEOUT)?;
-                let request = v1::RecoverKmipObjectRequest {
-                    id: id.clone(),
-                    activate: *activate,
-                };
-                let response = admin.call(request).await?;
-                for name in &response.dropped_names {
-                    output::print_stderr(&format!(
-                        "note: the object has lost the name {name:?}, which another object has taken."
-                    ));
-                }
-                if *activate
-                    && response
-                        .object
-                        .as_ref()
-                        .is_none_or(|object| object.state != "Active")
-                {
-                    return Err(Failure::PartlyDone("the object is recovered, but not Active. Upgrade the nodes, and run the command again.".into()));
-                }
-                message::of(&response)
-            }
+            Self::Recover { id, activate } => recover(session, id, *activate).await?,
             Self::Replicate { id, region } => {
                 let admin = session.admin(TIMEOUT)?;
                 let request = v1::ReplicateKmipObjectRequest {
@@ -192,6 +172,31 @@ impl KmipCommand {
         };
         output::print(session.format(), &response, || output::record(&response, LINES))
     }
+}
+
+/// Recovers an object, and returns the response as JSON.
+async fn recover(session: &Session, id: &str, activate: bool) -> Result<Value, Failure> {
+    let admin = session.admin(TIMEOUT)?;
+    let request = v1::RecoverKmipObjectRequest {
+        id: id.to_owned(),
+        activate,
+    };
+    let response = admin.call(request).await?;
+    for name in &response.dropped_names {
+        output::print_stderr(&format!(
+            "note: the object has lost the name {name:?}, which another object has taken."
+        ));
+    }
+    let is_active = response
+        .object
+        .as_ref()
+        .is_some_and(|object| object.state == "Active");
+    if activate && !is_active {
+        return Err(Failure::PartlyDone(
+            "the object is recovered, but not Active. Upgrade the nodes, and run the command again.".into(),
+        ));
+    }
+    Ok(message::of(&response))
 }
 
 impl List {

@@ -190,23 +190,7 @@ fn refusal(response: &Response<Bytes>) -> Status {
             .as_str()
             .or(json[element].as_str())
             .map(str::to_owned)
-            .or_else(|| {
-                let (content, _) = text.split_once(&format!("<{element}>"))?.1.split_once('<')?;
-                let entities = [
-                    ("&lt;", "<"),
-                    ("&gt;", ">"),
-                    ("&quot;", "\""),
-                    ("&apos;", "'"),
-                    ("&amp;", "&"),
-                ];
-                Some(
-                    entities
-                        .iter()
-                        .fold(content.to_owned(), |text, (entity, character)| {
-                            text.replace(entity, character)
-                        }),
-                )
-            })
+            .or_else(|| xml_text(&text, element))
     };
     let exception = member("__type", "Code").unwrap_or_default();
     let code = match (response.status().as_u16(), exception.as_str()) {
@@ -229,5 +213,24 @@ fn refusal(response: &Response<Bytes>) -> Status {
         code,
         message,
         ErrorDetails::with_error_info(exception, "", metadata),
+    )
+}
+
+/// Returns the text of the first `element` in `xml`.
+fn xml_text(xml: &str, element: &str) -> Option<String> {
+    let (content, _) = xml.split_once(&format!("<{element}>"))?.1.split_once('<')?;
+    let entities = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&apos;", "'"),
+        ("&amp;", "&"),
+    ];
+    Some(
+        entities
+            .iter()
+            .fold(content.to_owned(), |text, (entity, character)| {
+                text.replace(entity, character)
+            }),
     )
 }

@@ -252,27 +252,39 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
     let mut response = session.kms()?.call(request).await?;
     if !arguments.replicas.is_empty() {
         let created = response.key_metadata.ok_or(Failure::Incomplete("KeyMetadata"))?;
-        let mut failed = None;
-        for region in &arguments.replicas {
-            let request = ReplicateKeyRequest {
-                key_id: created.key_id.clone(),
-                replica_region: region.clone(),
-                ..replica.clone()
-            };
-            let connection = session.kms()?.step(region);
-            if let Err(failure) = connection.call(request).await {
-                output::print_stderr(&format!(
-                    "key {} was created, but replicating it to {region} failed: {failure}",
-                    created.key_id
-                ));
-                failed = Some(failure);
-            }
-        }
-        failed.map_or(Ok(()), Err)?;
+        let replica = ReplicateKeyRequest {
+            key_id: created.key_id.clone(),
+            ..replica
+        };
+        replicate_to_all(session, &replica, &arguments.replicas).await?;
         response.key_metadata = Some(describe(&session.kms()?, &created.key_id).await?);
     }
     let value = json::of(&response);
     output::print(session.format(), &value, || table(&value["KeyMetadata"]))
+}
+
+/// Requests `replica` of a new key in every region, even after a failure. Returns the last failure.
+async fn replicate_to_all(
+    session: &Session,
+    replica: &ReplicateKeyRequest,
+    regions: &[String],
+) -> Result<(), Failure> {
+    let mut failed = None;
+    for region in regions {
+        let request = ReplicateKeyRequest {
+            replica_region: region.clone(),
+            ..replica.clone()
+        };
+        let connection = session.kms()?.step(region);
+        if let Err(failure) = connection.call(request).await {
+            output::print_stderr(&format!(
+                "key {} was created, but replicating it to {region} failed: {failure}",
+                replica.key_id
+            ));
+            failed = Some(failure);
+        }
+    }
+    failed.map_or(Ok(()), Err)
 }
 
 async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failure> {

@@ -72,21 +72,7 @@ pub(super) async fn run(session: &Session, plan: &Plan, dry_run: bool) -> Result
 
 /// Sends every key, and combines the responses. A plan always yields the same batches, so its approval stays valid.
 async fn send(admin: &Connection, plan: &Plan, dry_run: bool) -> Result<AdoptKeysResponse, Failure> {
-    let mut batches: Vec<AdoptKeysRequest> = Vec::new();
-    for key in plan.wanted().map(PlannedKey::to_message) {
-        match batches.last_mut() {
-            Some(batch)
-                if batch.keys.len() < BATCH_KEYS_MAX
-                    && batch.encoded_len() + key.encoded_len() <= BATCH_BYTES_MAX =>
-            {
-                batch.keys.push(key)
-            }
-            _ => batches.push(AdoptKeysRequest {
-                keys: vec![key],
-                ..Default::default()
-            }),
-        }
-    }
+    let batches = batches_of(plan);
     let digests = Vec::from_iter(
         batches
             .iter()
@@ -112,6 +98,26 @@ async fn send(admin: &Connection, plan: &Plan, dry_run: bool) -> Result<AdoptKey
         progress.advance(keys);
     }
     Ok(all)
+}
+
+/// Divides the wanted keys, in order, into requests of a limited length and size.
+fn batches_of(plan: &Plan) -> Vec<AdoptKeysRequest> {
+    let mut batches: Vec<AdoptKeysRequest> = Vec::new();
+    for key in plan.wanted().map(PlannedKey::to_message) {
+        match batches.last_mut() {
+            Some(batch)
+                if batch.keys.len() < BATCH_KEYS_MAX
+                    && batch.encoded_len() + key.encoded_len() <= BATCH_BYTES_MAX =>
+            {
+                batch.keys.push(key)
+            }
+            _ => batches.push(AdoptKeysRequest {
+                keys: vec![key],
+                ..Default::default()
+            }),
+        }
+    }
+    batches
 }
 
 /// Returns what the operator must still do for a key.

@@ -168,10 +168,34 @@ impl DrillRun<'_> {
 
     async fn execute(&mut self) -> Result<Value, Failure> {
         let Drill { lost, to, .. } = self.drill;
+        self.prepare_probes().await?;
+        let started = Instant::now();
+        let (resolution, successors) = self.promote(false).await?;
+        self.wait_for_primaries(&self.successor, to).await?;
+        let primary_after = started.elapsed();
+        self.wait_for_primaries(&self.lost, to).await?;
+        let returned_after = started.elapsed();
+        let changes_lost = self.changes_lost().await?;
+        let (given_back, refused) = self.fail_back(successors.keys()).await?;
+        self.wait_for_primaries(&self.lost, lost).await?;
+        self.wait_for_primaries(&self.successor, lost).await?;
+        Ok(json!({
+            "Resolution": resolution,
+            "Keys": successors.values().sum::<u64>(),
+            "PrimaryAfterMs": primary_after.as_millis(),
+            "ChangesLost": changes_lost,
+            "ReturnedAfterMs": returned_after.as_millis(),
+            "GivenBack": given_back,
+            "Refused": refused,
+        }))
+    }
+
+    /// Creates the test keys, and then makes the change to each that must survive the failover.
+    async fn prepare_probes(&mut self) -> Result<(), Failure> {
         for _ in 0..PROBES {
             self.create_probe().await?;
         }
-        self.wait_for_primaries(&self.successor, lost).await?;
+        self.wait_for_primaries(&self.successor, &self.drill.lost).await?;
         for key_id in self.probes.keys().cloned() {
             let rotation_period_in_days = Some(PERIOD_DAYS);
             let request = EnableKeyRotationRequest {
@@ -180,16 +204,18 @@ impl DrillRun<'_> {
             };
             self.lost.call(request).await?;
         }
-        let started = Instant::now();
-        let (resolution, successors) = self.promote(false).await?;
-        self.wait_for_primaries(&self.successor, to).await?;
-        let primary_after = started.elapsed();
-        self.wait_for_primaries(&self.lost, to).await?;
-        let returned_after = started.elapsed();
-        let changes_lost = self.changes_lost().await?;
+        Ok(())
+    }
+
+    /// Has each successor give its keys back. Returns the number of keys that move, and the refusals.
+    async fn fail_back(
+        &self,
+        successors: impl Iterator<Item = &String>,
+    ) -> Result<(u64, Vec<Value>), Failure> {
+        let lost = &self.drill.lost;
         let mut given_back = 0;
         let mut refused = Vec::new();
-        for region in successors.keys() {
+        for region in successors {
             let admin = self.session.admin_of(region, PROMOTION_TIMEOUT)?;
             // Retry, because a key can move only after the region has acknowledged all of its state. A
             // disabled key never moves.
@@ -216,17 +242,7 @@ impl DrillRun<'_> {
                 None => result?,
             }
         }
-        self.wait_for_primaries(&self.lost, lost).await?;
-        self.wait_for_primaries(&self.successor, lost).await?;
-        Ok(json!({
-            "Resolution": resolution,
-            "Keys": successors.values().sum::<u64>(),
-            "PrimaryAfterMs": primary_after.as_millis(),
-            "ChangesLost": changes_lost,
-            "ReturnedAfterMs": returned_after.as_millis(),
-            "GivenBack": given_back,
-            "Refused": refused,
-        }))
+        Ok((given_back, refused))
     }
 
     async fn create_probe(&mut self) -> Result<(), Failure> {

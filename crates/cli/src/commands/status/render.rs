@@ -221,31 +221,34 @@ pub(super) fn problems<'a>(problems: impl IntoIterator<Item = &'a Problem>, runn
             (a.code, a.severity, &a.effect, &a.advice) == (b.code, b.severity, &b.effect, &b.advice);
         is_alike && a.commands.is_empty() && b.commands.is_empty()
     });
-    let paragraphs = groups.map(|group| {
-        let problem = group[0];
-        let severity = match problem.severity {
-            Severity::Failing => "FAILING",
-            Severity::Ok | Severity::Warning => "WARNING",
-        };
-        let regions: Vec<&str> = group.iter().map(|problem| problem.region.as_str()).collect();
-        let heading = format!("{severity} {}: {}", regions.join(", "), problem.code.code());
-        let mut lines = vec![one_line(&heading)];
-        let summaries = group.iter().map(|problem| &problem.summary);
-        lines.extend(
-            summaries
-                .chain([&problem.effect, &problem.advice])
-                .flat_map(|text| wrap(text)),
-        );
-        let is_running = |command: &String| running.is_some_and(|running| command.ends_with(running));
-        if !problem.commands.iter().all(is_running) {
-            lines.extend(wrap(&problem.commands_intro));
-            let commands = problem.commands.iter();
-            lines.extend(commands.map(|command| format!("{INDENT}{INDENT}{}", one_line(command))));
-        }
-        lines.push(format!("{INDENT}See {}", problem.runbook));
-        lines.join("\n")
-    });
+    let paragraphs = groups.map(|group| paragraph(group, running));
     paragraphs.collect::<Vec<_>>().join("\n\n")
+}
+
+/// Formats a group of problems that have the same effect and advice.
+fn paragraph(group: &[&Problem], running: Option<&str>) -> String {
+    let problem = group[0];
+    let severity = match problem.severity {
+        Severity::Failing => "FAILING",
+        Severity::Ok | Severity::Warning => "WARNING",
+    };
+    let regions: Vec<&str> = group.iter().map(|problem| problem.region.as_str()).collect();
+    let heading = format!("{severity} {}: {}", regions.join(", "), problem.code.code());
+    let mut lines = vec![one_line(&heading)];
+    let summaries = group.iter().map(|problem| &problem.summary);
+    lines.extend(
+        summaries
+            .chain([&problem.effect, &problem.advice])
+            .flat_map(|text| wrap(text)),
+    );
+    let is_running = |command: &String| running.is_some_and(|running| command.ends_with(running));
+    if !problem.commands.iter().all(is_running) {
+        lines.extend(wrap(&problem.commands_intro));
+        let commands = problem.commands.iter();
+        lines.extend(commands.map(|command| format!("{INDENT}{INDENT}{}", one_line(command))));
+    }
+    lines.push(format!("{INDENT}See {}", problem.runbook));
+    lines.join("\n")
 }
 
 /// Escapes text from a server, so that it can neither control the terminal nor start a line of its own.

@@ -157,6 +157,13 @@ fn waits_for(rotation: &RootKeyRotation) -> Vec<String> {
 }
 
 fn describe(keys: &KeyHierarchy) -> Vec<String> {
+    let mut lines = describe_root_key(keys);
+    lines.extend(describe_wrapping_key(keys));
+    lines.extend(describe_destruction(keys));
+    lines
+}
+
+fn describe_root_key(keys: &KeyHierarchy) -> Vec<String> {
     let mut lines = vec![format!("Root key      {}", keys.root_key_id)];
     if let Some(rotation) = &keys.root_key_rotation {
         let old = &rotation.old_root_key_id;
@@ -173,7 +180,11 @@ fn describe(keys: &KeyHierarchy) -> Vec<String> {
         ));
         since = format!("after {until} and ");
     }
-    lines.push(format!("Wrapping key  {}", keys.wrapping_key_id));
+    lines
+}
+
+fn describe_wrapping_key(keys: &KeyHierarchy) -> Vec<String> {
+    let mut lines = vec![format!("Wrapping key  {}", keys.wrapping_key_id)];
     for key in &keys.retiring_wrapping_keys {
         let secrets =
             (key.secret_count > 0).then(|| format!("{} left to re-wrap", count(key.secret_count, "secret")));
@@ -195,8 +206,12 @@ fn describe(keys: &KeyHierarchy) -> Vec<String> {
             count(days, "day")
         ));
     }
+    lines
+}
+
+fn describe_destruction(keys: &KeyHierarchy) -> Vec<String> {
     let started = keys.destruction_started_at;
-    lines.push(match (started, keys.destroyed_before) {
+    let state = match (started, keys.destroyed_before) {
         (Some(_), _) => format!(
             "Destruction   in progress for key material deleted before {}",
             time(started)
@@ -206,7 +221,8 @@ fn describe(keys: &KeyHierarchy) -> Vec<String> {
             "Destruction   complete on every node for key material deleted before {}",
             time(before)
         ),
-    });
+    };
+    let mut lines = vec![state];
     if keys.destruction_needs_root_key_rotation {
         lines.push("  It is waiting for you to run: kmsctl region destroy-deleted-keys --resume".to_owned());
     }
