@@ -316,6 +316,7 @@ Self::Service {
             error = cause.to_json()["Error"].take();
             error["NextLine"] = json!(next_line);
         }
+
         if let Self::Service {
             exception,
             message,
@@ -338,6 +339,7 @@ Self::Service {
         if let Self::NoResponse { invocation_id, .. } = self {
             error["RequestId"] = json!(invocation_id);
         }
+
         if let Some(next) = self.next_step() {
             error["Next"] = json!(next);
         }

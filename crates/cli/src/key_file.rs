@@ -111,9 +111,11 @@ fn to_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
     let lines = encoded.len().div_ceil(PEM_LINE_LENGTH);
     let frame_bytes = 2 * ("-----BEGIN -----\n".len() + label.len());
     let mut pem = Zeroizing::new(String::with_capacity(encoded.len() + lines + frame_bytes));
+
     pem.push_str("-----BEGIN ");
     pem.push_str(label);
     pem.push_str("-----\n");
+
     let mut rest = encoded.as_str();
     while !rest.is_empty() {
         let (line, more) = rest.split_at(rest.len().min(PEM_LINE_LENGTH));
@@ -121,6 +123,7 @@ fn to_pem(label: &str, der: &[u8]) -> Zeroizing<String> {
         pem.push('\n');
         rest = more;
     }
+
     pem.push_str("-----END ");
     pem.push_str(label);
     pem.push_str("-----\n");

@@ -96,6 +96,7 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
         let found = pool.get_service_by_name(name);
         found.unwrap_or_else(|| panic!("proto/ has no {name}"))
     };
+
     let kms = service("concord.kms.v1.Kms");
     let single = operations(&kms);
     let batch = batches(&kms);
@@ -104,17 +105,20 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
     push_macro(&mut source, "every_kms_operation", doc, &single);
     let admin = operations(&service("concord.kms.admin.v1.Admin"));
     push_macro(&mut source, "every_admin_operation", doc, &admin);
+
     let doc = "one row per batch operation: method, name, the operation of its items, and message types";
     push_macro(&mut source, "every_batch_operation", doc, &batch);
     let doc = "the rows of `every_kms_operation` and of `every_batch_operation`, in two blocks";
     let rows = format!("single {{\n{single}}} batch {{\n{batch}}}\n");
     push_macro(&mut source, "every_kms_rpc", doc, &rows);
+
     let messages = pool.all_messages();
     let shapes = messages
         .filter(|message| message.package_name() == "concord.kms.v1" && message.parent_message().is_none());
     let rows: String = shapes.map(|message| shape(&message)).collect();
     let doc = "one row per message of the KMS API: its fields and their names in AWS JSON";
     push_macro(&mut source, "every_kms_shape", doc, &rows);
+
     let rows: String = secret.iter().map(secret_message).collect();
     push_macro(
         &mut source,
@@ -122,6 +126,7 @@ pub(crate) fn macros(pool: &DescriptorPool, secret: &[MessageDescriptor]) -> Str
         "one row per message that contains a secret",
         &rows,
     );
+
     let messages = pool.all_messages().filter(is_public);
     let rows: String = messages.map(|message| secret_fields(&message)).collect();
     let doc = "one row per message of the public APIs: the fields that are or contain a secret";

@@ -103,6 +103,7 @@ impl GroupedHelp for Command {
         let literal = self.get_styles().get_literal();
         let names = self.get_subcommands().map(Command::get_name);
         let width = names.map(str::len).max().unwrap_or_default();
+
         let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
         for group in groups {
             template.push_str(&format!("\n{header}{}:{header:#}\n", group.heading));
@@ -112,6 +113,7 @@ impl GroupedHelp for Command {
                 template.push_str(&format!("  {literal}{name:width$}{literal:#}  {summary}\n"));
             }
         }
+
         template.push_str("\nRun `kmsctl COMMAND --help` for the arguments and examples of a command.\n");
         template.push_str(&format!(
             "\n{header}Global options:{header:#}\n{{options}}{{after-help}}"

@@ -43,11 +43,13 @@ impl Approve {
             ));
             connections.push(connection);
         }
+
         let question = descriptions.join("\n\n");
         confirm(&question, self.yes)?;
         if self.yes {
             output::print_stderr(&question);
         }
+
         let mut approvals: Vec<Value> = Vec::new();
         let mut options = Vec::new();
         for (code, connection) in self.codes.iter().zip(&connections) {
@@ -58,6 +60,7 @@ impl Approve {
                 .ok_or(Failure::Incomplete("ApprovalToken"))?;
             options.push(format!("--approval {token}"));
         }
+
         output::print(session.format(), &json!({ "Approvals": approvals }), || {
             format!(
                 "Within 15 minutes, the requester can repeat the command with:\n  {}",

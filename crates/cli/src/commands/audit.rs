@@ -278,8 +278,10 @@ impl EventFilter {
         if !on.starts_with("alias/") {
             return Ok(self.clone());
         }
+
         let unresolved = |cause| Failure::Usage(format!("cannot look up {on} {cause}: use the key ID"));
         let session = session.ok_or_else(|| unresolved("without a running region"))?;
+
         // The time range is empty, so that the nodes read no records.
         let filter = AuditFilter {
             to: Some(Timestamp::default()),
@@ -293,6 +295,7 @@ impl EventFilter {
         let key = response
             .alias_target
             .ok_or_else(|| unresolved("on a node of an older release"))?;
+
         output::print_stderr(&format!("searching for {key}, to which {on} points now"));
         Ok(Self {
             on: Some(key),
@@ -372,6 +375,7 @@ async fn search(
     // Nodes of earlier releases ignore these criteria.
     let mut terms = criteria.terms();
     terms.retain(|term| term.is_of_outcome());
+
     let mut marker = None;
     loop {
         let request = SearchAuditTrailRequest {
@@ -384,6 +388,7 @@ async fn search(
         response.events.retain(matches);
         remaining = remaining.saturating_sub(u32::try_from(response.events.len()).unwrap_or(remaining));
         on_page(response.events)?;
+
         marker = response.next_marker;
         if marker.is_some() && remaining == 0 {
             output::print_stderr(LIMIT_REACHED);
@@ -418,6 +423,7 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
     };
     let mut shown = BTreeSet::new();
     let mut from = criteria.since.unwrap_or_else(|| seconds_ago(0));
+
     loop {
         let filter = AuditFilter {
             from: Some(from),
@@ -427,6 +433,7 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
         let mut events = collect_events(session, criteria, &filter).await?;
+
         // Deduplicate by event ID, because every node records its own copy of an automatic event. Records
         // without an ID are identified by their content.
         let id = |event: &AuditEvent| match event_of(event).event_id {
@@ -438,6 +445,7 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
         let is_search =
             |event: &AuditEvent| criteria.event.is_none() && event_of(event).event_name == "SearchAuditTrail";
         events.retain(|event| !before.contains(&id(event)) && !is_search(event));
+
         events.reverse();
         if !events.is_empty() {
             show(session.format(), &events, lines)?;

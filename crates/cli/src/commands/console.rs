@@ -73,10 +73,12 @@ impl Console {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let sessions = open_sessions(session)?;
         let assets = self.assets()?;
+
         let port = self.port.unwrap_or(0);
         let cannot_listen = || Failure::local(format!("cannot listen on 127.0.0.1:{port}"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.map_err(cannot_listen())?;
+
         let lines = terminal::open()?;
         let state = Rc::new(State {
             authority: listener.local_addr().map_err(cannot_listen())?.to_string(),
@@ -86,6 +88,7 @@ impl Console {
             confirmations: Confirmations::new(lines.is_some()),
             monitor: Monitor::new(Session::open(session.options().clone())?),
         });
+
         let link = state.new_link();
         output::print(session.format(), &json!({ "Url": link }), || {
             format!("Open the operator console within a minute. The link works once:\n\n  {link}")
@@ -97,6 +100,7 @@ impl Console {
             }
             None => "\nThere is no terminal to confirm changes in, so the console is read-only.",
         });
+
         let serving = async {
             tokio::select! {
                 () = server::serve(listener, Rc::clone(&state)) => {}

@@ -170,6 +170,7 @@ impl KmipCommand {
                 message::of(&admin.call(request).await?)
             }
         };
+
         output::print(session.format(), &response, || output::record(&response, LINES))
     }
 }
@@ -182,11 +183,13 @@ async fn recover(session: &Session, id: &str, activate: bool) -> Result<Value, F
         activate,
     };
     let response = admin.call(request).await?;
+
     for name in &response.dropped_names {
         output::print_stderr(&format!(
             "note: the object has lost the name {name:?}, which another object has taken."
         ));
     }
+
     let is_active = response
         .object
         .as_ref()

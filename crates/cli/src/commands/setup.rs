@@ -92,8 +92,10 @@ impl Setup {
             out,
             kmsd: self.kmsd.clone().unwrap_or_else(default_kmsd),
         };
+
         let written = write(&topology, &paths).map_err(usage)?;
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
+
         let next = next_steps(&topology, &absolute(plan)?, &paths, &written)?;
         let warnings = [
             topology.warnings(),
@@ -103,6 +105,7 @@ impl Setup {
             leftover_certificates(&topology, &paths).map_err(usage)?,
         ]
         .concat();
+
         let value = json!({ "Written": written, "Next": next, "Warnings": warnings });
         output::print(format, &value, || {
             let mut text = if written.is_empty() {
@@ -139,6 +142,7 @@ fn next_steps(
     for path in written.iter().filter(|path| path.ends_with("/haproxy.cfg")) {
         text += &format!("Install {path} on the load balancers (docs/operations/load-balancer.md).\n");
     }
+
     if !topology.kubernetes.is_empty() {
         text += &kubernetes::next_steps(topology, &paths.out, written)?;
     }
@@ -152,6 +156,7 @@ fn next_steps(
     } else {
         steps_on_machines(topology, &paths.out, &apply)
     };
+
     let mut regions = topology.regions.keys();
     let keep = if regions.all(|region| topology.seal_section(region).is_some()) {
         "in a safe place."

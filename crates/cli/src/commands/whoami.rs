@@ -23,6 +23,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let admin = context.admin_certificate.as_deref().map(uri).transpose()?;
     let caller = context.certificate.as_deref().map(uri).transpose()?;
     let mut value = json!({ "Context": name, "Admin": admin, "Caller": caller });
+
     let mut checked = Ok(());
     if context.certificate.is_some() {
         checked = iam::call(
@@ -44,6 +45,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     if admin.is_some() {
         checked = query_node(&session.admin(TIMEOUT)?).await.and(checked);
     }
+
     let lines = [
         ("context", "/Context"),
         ("admin API", "/Admin"),

@@ -265,6 +265,7 @@ async fn withdraw(session: &Session, store: &str, key: &str, yes: bool) -> Resul
 /// Checks the destination before adding the credential, because its secret cannot be retrieved again.
 async fn add_credential(session: &Session, store: &str, out: &Path) -> Result<(), Failure> {
     payload::check_place(out)?;
+
     let request = AddProxyCredentialRequest {
         store: store.to_owned(),
     };
@@ -272,6 +273,7 @@ async fn add_credential(session: &Session, store: &str, out: &Path) -> Result<()
     let path = response.uri_path;
     let id = response.access_key_id;
     let secret = Zeroizing::new(response.secret_access_key);
+
     // None of the values has a character that JSON escapes.
     let parts: [&str; 7] = [
         "{\n  \"XksProxyUriPath\": \"",
@@ -287,6 +289,7 @@ async fn add_credential(session: &Session, store: &str, out: &Path) -> Result<()
             "note: the secret was not saved; remove its credential with `kmsctl xks remove-credential {store} {id}`"
         ));
     })?;
+
     if payload::is_standard(out) {
         return Ok(());
     }

@@ -59,6 +59,7 @@ impl Connection {
         let mut connect_timeout = FIRST_CONNECT_TIMEOUT;
         let mut last_error = None;
         let mut may_be_applied = false;
+
         loop {
             let mut round = Round::default();
             for (index, node) in self.nodes.iter().enumerate() {
@@ -66,6 +67,7 @@ impl Connection {
                 if left.is_zero() {
                     break;
                 }
+
                 // Each node except the last gets half of the remaining time, so that one hanging node cannot
                 // use it all.
                 let more = index + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
@@ -90,6 +92,7 @@ impl Connection {
                     }
                 }
             }
+
             let all_rejected = !round.worth_retrying && !round.attempts.is_empty();
             if all_rejected || Instant::now() + pause >= deadline {
                 return Err(match last_error {
@@ -102,6 +105,7 @@ impl Connection {
                     _ => self.unreachable(round),
                 });
             }
+
             sleep(pause).await;
             connect_timeout = (connect_timeout * 2).min(self.timeout);
             pause = (pause * 2).min(LONGEST_PAUSE);
@@ -188,11 +192,13 @@ impl Node {
             // If this process was stalled, it sees the node abandon the handshake before its own timer fires.
             Ok(Err(_)) | Err(_) => return Err(Attempt::NotConnected),
         };
+
         let left = share.saturating_sub(started.elapsed());
         let mut request = call.request(left);
         for approval in &self.approvals {
             request.metadata_mut().append(APPROVAL_HEADER, approval.clone());
         }
+
         match timeout(left, call.send(channel, request)).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(status)) => Err(self.with_earlier_rejection(Attempt::from_status(status))),

@@ -192,6 +192,7 @@ fn refusal(response: &Response<Bytes>) -> Status {
             .map(str::to_owned)
             .or_else(|| xml_text(&text, element))
     };
+
     let exception = member("__type", "Code").unwrap_or_default();
     let code = match (response.status().as_u16(), exception.as_str()) {
         (403, _) | (_, "InvalidSignatureException" | "ExpiredTokenException") => Code::PermissionDenied,
@@ -202,6 +203,7 @@ fn refusal(response: &Response<Bytes>) -> Status {
         (500.., _) => Code::Internal,
         _ => Code::InvalidArgument,
     };
+
     let cause = response
         .headers()
         .get("x-concord-cause")

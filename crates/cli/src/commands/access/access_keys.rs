@@ -120,12 +120,14 @@ impl Create {
     /// Checks the destination before creating the access key, because its secret cannot be retrieved again.
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let credentials = self.credentials_file()?;
+
         let mut response = self.create(session).await?;
         let secret = Zeroizing::new(std::mem::take(&mut response.secret_access_key));
         let access_key = response
             .access_key
             .as_ref()
             .ok_or(Failure::Incomplete("AccessKey"))?;
+
         let Self { user, account_id, .. } = self;
         match response.created_administrator {
             Some(false) => {}
@@ -136,6 +138,7 @@ impl Create {
                 "if the user {user} did not exist, it is now an administrator of account {account_id}"
             )),
         }
+
         let mut value = message::of(&response);
         let destination = self.secret_out.as_deref().unwrap_or(Path::new("-"));
         if let Some(file) = credentials {
@@ -148,6 +151,7 @@ impl Create {
         } else {
             payload::write(Some(destination), secret.as_bytes())?;
         }
+
         if let Some(members) = value.as_object_mut() {
             members.remove("SecretAccessKey");
         }

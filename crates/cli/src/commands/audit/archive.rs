@@ -169,6 +169,7 @@ impl Archive {
                 stored.location()
             )));
         }
+
         if let (Self::Region(connection), Some(region)) = (self, region) {
             let identity = connection.call(GetRegionIdentityRequest {});
             let key = identity.await?.identity.unwrap_or_default().signing_public_key;
@@ -180,6 +181,7 @@ impl Archive {
             };
             catalog.trust_running(&region.incarnation, origin);
         }
+
         for key in keys {
             let mut origins = catalog.origins().values();
             if !origins.any(|origin| origin.key.eq_ignore_ascii_case(key)) {
@@ -211,6 +213,7 @@ pub(super) async fn search(
     for (_, warning) in catalog.untrusted() {
         output::print_stderr(&format!("warning: {warning}"));
     }
+
     let mut listing = Listing::new(format, lines);
     let mut shown = 0;
     let on_found = |found: Vec<archive::Found>| {
@@ -223,6 +226,7 @@ pub(super) async fn search(
     };
     let problems = Box::pin(archive::search(source, &catalog, query, on_found)).await?;
     listing.finish()?;
+
     if shown == query.limit {
         output::print_stderr(LIMIT_REACHED);
     }
@@ -270,6 +274,7 @@ pub(super) async fn verify(
             "--witness cannot be used with --archive".to_owned(),
         ));
     }
+
     let region = source.region().await?;
     let uploaded = match (source, &region) {
         (Archive::Region(connection), Some(region)) => uploaded(connection, region, sources).await,
@@ -277,6 +282,7 @@ pub(super) async fn verify(
     };
     let catalog = source.catalog(keys, region.as_ref(), None).await?;
     let origins = catalog.origins();
+
     let skips = |stream: &Stream| {
         origins
             .values()
@@ -294,6 +300,7 @@ pub(super) async fn verify(
             .losses
             .push("the archive has no intact object to verify".to_owned());
     }
+
     let streams = report.streams.iter().map(|summary| {
         json!({
             "Incarnation": summary.stream.incarnation,
@@ -309,6 +316,7 @@ pub(super) async fn verify(
     let streams: Vec<Value> = streams.collect();
     let response = json!({ "Streams": streams, "Findings": report.findings, "Losses": report.losses });
     output::print(format, &response, || output::list(&streams, STREAMS))?;
+
     if keys.is_empty() && region.is_none() {
         output::print_stderr("without --signed-by, any key was accepted, including a forger's");
     }

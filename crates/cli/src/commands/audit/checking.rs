@@ -198,6 +198,7 @@ async fn read_all(
     let status = connection.call(RegionStatusRequest {}).await?;
     let mut verifier = region_verifier(connection, &status, witness).await?;
     let mut left = find_trails(connection, &status, sources).await?;
+
     while let Some((place, Unread { holder, from, last })) =
         left.iter_mut().find(|(_, unread)| unread.from <= unread.last)
     {
@@ -209,11 +210,13 @@ async fn read_all(
                 on_line(line)?;
             }
         }
+
         *from = response.next.min(last.saturating_add(1));
         if response.lines.is_empty() {
             let ended = *place;
             left.remove(&ended);
         }
+
         // One node's trail may refer to lines that another node wrote later. Read those too, or the other
         // trail would appear truncated.
         for ((_, trail), unread) in &mut left {
@@ -232,6 +235,7 @@ async fn region_verifier(
     let identity = connection.call(GetRegionIdentityRequest {}).await?;
     let key = identity.identity.unwrap_or_default().signing_public_key;
     let key = base16ct::lower::encode_string(&key);
+
     let mut verifier = Verifier::trusting(&key);
     let region = &status.region;
     if let Some(witness) = witness {
@@ -267,6 +271,7 @@ async fn find_trails(
         let former = (node_of(trail) != holder).then_some(Reverse(node_of(trail)));
         (former, trail)
     };
+
     let mut left: BTreeMap<_, Unread> = BTreeMap::new();
     for holder in members.filter(|node| sources.includes(region, *node)) {
         let own = read(connection, holder, holder, u64::MAX).await?;
@@ -278,6 +283,7 @@ async fn find_trails(
         {
             trails.push((trail, read(connection, holder, trail, u64::MAX).await?.last));
         }
+
         for (trail, last) in trails {
             // An interrupted removal may have left a shorter copy on another member.
             if left

@@ -37,6 +37,7 @@ impl TrailCopy {
         if !members.contains(&node_id) || members.len() == 1 {
             return Ok(None);
         }
+
         let mut problems = Vec::new();
         let mut is_unwritable = false;
         for holder_id in members.into_iter().filter(|member| *member != node_id) {
@@ -54,9 +55,11 @@ impl TrailCopy {
             if progress.caught_up {
                 return Ok(Some(Self { connection, request }));
             }
+
             is_unwritable |= progress.unwritable.is_some();
             problems.extend(problem_of(progress).map(|problem| format!("to node {holder_id}: {problem}")));
         }
+
         let problems = problems.join("; ");
         if is_unwritable {
             return Err(Failure::Local {

@@ -132,6 +132,7 @@ impl Change {
             node_id: link.node,
             record: String::from_utf8_lossy(line).into_owned(),
         });
+
         let arns = event.resources.iter().map(|resource| resource.arn.to_string());
         let is_shown = |name: &str| match name {
             "keyId" => event.resources.is_empty(),
@@ -147,6 +148,7 @@ impl Change {
         if event.event_type == INTENT || event.error_code.is_some() {
             row["Outcome"] = "unknown".into();
         }
+
         let named = [
             "accessKeyId",
             "accountId",
@@ -177,8 +179,10 @@ impl Changes {
         let Some(event) = event.filter(|event| !event.read_only && !event.is_automatic()) else {
             return;
         };
+
         // An outcome replaces its intent.
         self.revocations.remove(&*event.event_id);
+
         let is_restored = self.incarnation.as_ref() == Some(&stream.incarnation);
         let index = event
             .additional_event_data
@@ -188,6 +192,7 @@ impl Changes {
             Some((index, restored)) if is_restored => index > restored,
             _ => link_of(line).is_none_or(|link| link.ms >= self.as_of_ms),
         };
+
         let parameters = event.request_parameters.as_ref();
         let parameters: Value = parameters
             .and_then(|json| serde_json::from_str(json.get()).ok())
@@ -201,6 +206,7 @@ impl Changes {
         if !is_later || !may_have_changed || parameters["dryRun"] == true {
             return;
         }
+
         if is_revocation(name, &parameters) {
             if self.revocations.len() < LISTED_MAX {
                 let change = Change::new(&event, &parameters, line);
@@ -211,6 +217,7 @@ impl Changes {
             }
             return;
         }
+
         self.others += u64::from(!is_intent);
         let is_made = !is_intent && event.error_code.is_none();
         match name {
@@ -296,9 +303,11 @@ impl Revocations {
         let Some(region) = source.region().await?.filter(has_archive) else {
             return Ok(None);
         };
+
         // The archive may not have the note of the restore yet.
         let restore = latest_restore(&connection).await?;
         let catalog = source.catalog(&[], Some(&region), restore).await?;
+
         let origins = catalog.origins();
         let restore = origins
             .get(&region.incarnation)
@@ -312,6 +321,7 @@ impl Revocations {
             log_index: restore.and_then(|restore| restore.log_index),
             ..Changes::default()
         };
+
         let checks = Checks {
             since_ms: changes.as_of_ms.saturating_sub(CLOCK_SKEW_MS),
             uploaded: BTreeMap::new(),
@@ -319,6 +329,7 @@ impl Revocations {
         };
         let on_line = |stream: &Stream, line: &[u8]| changes.read(stream, line);
         let report = Box::pin(archive::verify(&source, &catalog, &checks, on_line)).await?;
+
         let members = restore.map_or(&[][..], |restore| &restore.former_nodes);
         let nodes = report.streams.iter();
         let nodes = nodes.filter(|summary| summary.objects > 0 || members.contains(&summary.stream.node));
@@ -330,6 +341,7 @@ impl Revocations {
                 "LaterLines": summary.unarchived,
             })
         });
+
         let until_ms = changes.complete_until_ms(members, &report.streams);
         let removed = changes.removed_early(&report.streams);
         let problems = [report.findings.as_slice(), &report.losses, &removed].concat();
@@ -368,6 +380,7 @@ impl fmt::Display for Revocations {
         let rows = pages::rows(json, "Revocations");
         let problems = pages::rows(json, "Problems");
         let unlisted = json["UnlistedRevocations"].as_u64().unwrap_or(0);
+
         write!(
             f,
             "The audit archive has {} and {} that the backup lacks.",
@@ -380,6 +393,7 @@ impl fmt::Display for Revocations {
         if unlisted > 0 {
             write!(f, "\n\n{unlisted} of them are not listed.")?;
         }
+
         f.write_str("\n\n`kmsctl audit search --archive --changes` shows every change. ")?;
         match json["CompleteUntil"].as_str() {
             Some(until) if problems.is_empty() => write!(
@@ -389,6 +403,7 @@ impl fmt::Display for Revocations {
             Some(until) => write!(f, "The archive reaches until {until}, with the problems below.")?,
             None => f.write_str("The archive lacks some nodes entirely, so revocations may be missing.")?,
         }
+
         write!(f, "\n\n{}", output::list(pages::rows(json, "Nodes"), NODES))?;
         for problem in problems.iter().filter_map(Value::as_str) {
             write!(f, "\nwarning: {problem}")?;

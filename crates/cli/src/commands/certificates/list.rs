@@ -52,7 +52,9 @@ impl List {
         let mut files = Files::new();
         let unlisted = self.read_topology(&mut files)?;
         let nodes = read_contexts(session, &mut files)?;
+
         let (mut rows, mut errors) = query_all(nodes).await;
+
         for (holder, kind, path) in files {
             match Certificate::read(&path) {
                 Ok(certificate) => {
@@ -63,12 +65,14 @@ impl List {
                 Err(error) => errors.push(format!("{error:#}")),
             }
         }
+
         for (holder, certificate) in unlisted {
             let (kind, name) = holder.split_once('/').unwrap_or_default();
             let mut value = row(name, kind, certificate.expires_at_s);
             value["Note"] = json!("not in the topology; revoke it");
             rows.push(value);
         }
+
         let value = json!({ "Certificates": rows, "Errors": errors });
         output::print(session.format(), &value, || output::list(&rows, COLUMNS))?;
         finish("list", &errors)
@@ -80,6 +84,7 @@ impl List {
         let (Some(plan), Some(out)) = (&self.plan, &self.out) else {
             return Ok(BTreeMap::new());
         };
+
         check_out(out)?;
         let topology = Topology::read(plan).map_err(usage)?;
         let authorities = self
@@ -91,12 +96,14 @@ impl List {
                 "warning: people who have left the topology may be missing. Pass the CAs' folder with --authorities.",
             );
         }
+
         let signer = Signer {
             topology: &topology,
             authorities: &authorities,
             keeps_copies: false,
         };
         let unlisted = unlisted_certificates(&signer, out).map_err(usage)?;
+
         let clients = topology.kmip_profiles(out).map_err(usage)?;
         for profile in topology.personal_profiles().into_iter().chain(clients) {
             files.insert((
@@ -117,6 +124,7 @@ fn read_contexts(session: &Session, files: &mut Files) -> Result<Vec<(String, Co
         selected = Some(session.context_name()?);
         nodes = session.admin(TIMEOUT)?.split();
     }
+
     for (name, context) in &session.config().contexts {
         if selected.is_some_and(|selected| selected != name.as_str()) {
             continue;
@@ -131,6 +139,7 @@ fn read_contexts(session: &Session, files: &mut Files) -> Result<Vec<(String, Co
             files.extend(path.clone().map(|path| ("(you)".to_owned(), kind, path)));
         }
     }
+
     let mut seen = BTreeSet::new();
     nodes.retain(|(url, _)| seen.insert(url.clone()));
     Ok(nodes)
@@ -143,6 +152,7 @@ async fn query_all(nodes: Vec<(String, Connection)>) -> (Vec<Value>, Vec<String>
             .await
             .map_err(|failure| explain(&url, &failure))
     });
+
     let mut rows = Vec::new();
     let mut errors = Vec::new();
     let results = LocalSet::new().run_until(in_parallel(queries)).await;

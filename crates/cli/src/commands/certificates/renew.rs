@@ -85,6 +85,7 @@ impl Renew {
             Some(region) => return Err(usage(format!("the topology has no region {region}"))),
             None => topology.nodes(),
         };
+
         let mut run = Run {
             arguments: self,
             signer: Signer {
@@ -96,6 +97,7 @@ impl Renew {
             errors: Vec::new(),
             to_send: Vec::new(),
         };
+
         let operator = run
             .signer
             .temporary_operator("certificate-renewal")
@@ -112,9 +114,11 @@ impl Renew {
                 run.errors.push(explain(&node.to_string(), &failure));
             }
         }
+
         if let (Some(out), None) = (&self.out, &self.region) {
             run.renew_people(out);
         }
+
         run.print(options.output)?;
         finish("renew", &run.errors)
     }
@@ -124,6 +128,7 @@ impl Run<'_> {
     async fn renew_node(&mut self, node: &Node, connection: &Connection) -> Result<(), Failure> {
         let profiles = self.signer.topology.node_profiles(node);
         let response = connection.call(GetCertificatesRequest {}).await?;
+
         // Listeners that share a certificate also share its renewal.
         let mut renewals: BTreeMap<Vec<u8>, Certificate> = BTreeMap::new();
         for ListenerCertificate {
@@ -139,6 +144,7 @@ impl Run<'_> {
             if listener == "raft" && current.uri != profile.uri {
                 return Err(usage(format!("its address leads to {}", current.uri)));
             }
+
             let renewal = match renewals.get(&certificate) {
                 Some(shared) => Ok(Renewal::Renewed(shared.clone())),
                 None => self.signer.renew(profile, &current, self.arguments.force),
@@ -150,6 +156,7 @@ impl Run<'_> {
                     continue;
                 }
             };
+
             let ca_end = response
                 .expiries
                 .iter()
@@ -164,6 +171,7 @@ impl Run<'_> {
                     crate::json::time(end.seconds, 0)
                 ));
             }
+
             if let Renewal::Renewed(renewed) = &renewal {
                 renewals.insert(certificate, renewed.clone());
                 let request = InstallCertificatesRequest {

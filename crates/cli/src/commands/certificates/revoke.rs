@@ -80,6 +80,7 @@ impl Revoke {
             identities.join("\n  ")
         );
         confirm(&question, self.yes || self.holders.is_empty())?;
+
         let write = |kept: &_| {
             revocation.write(kept).map_err(|error| {
                 Failure::PartlyDone(format!("{error:#}\nFix this and run the command again."))
@@ -97,6 +98,7 @@ impl Revoke {
                 delivery = send(signer, &revocation, options).await?;
             }
         }
+
         let Delivery {
             confirmed,
             missed,
@@ -113,6 +115,7 @@ impl Revoke {
         warnings.extend(withheld.iter().map(|region| {
             format!("{region} would lose its quorum, so the revocations of its nodes were not sent.")
         }));
+
         let next = if confirmed.is_empty() {
             BY_FILES
         } else if !withheld.is_empty() {
@@ -123,6 +126,7 @@ impl Revoke {
             PARTLY
         };
         let next = format!("{next}\n{UPDATE_TOPOLOGY}");
+
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
         let value = json!({ "Revoked": identities, "Written": written, "Confirmed": confirmed, "Missed": missed, "Warnings": warnings, "Next": next });
         output::print(options.output, &value, || {
@@ -142,6 +146,7 @@ impl Revoke {
         for warning in warnings {
             output::print_stderr(&format!("warning: {warning}"));
         }
+
         // Scripts for 0.4.0 revoke on machines that reach no node, and then install the files.
         if self.holders.is_empty() && !is_complete {
             return Err(Failure::PartlyDone(
@@ -169,6 +174,7 @@ async fn send(
             options.timeout.unwrap_or(TIMEOUT),
         )
     };
+
     let queries = nodes
         .iter()
         .map(connect)
@@ -183,6 +189,7 @@ async fn send(
         withheld: revocation.endangered_regions(&running).map_err(usage)?,
         ..Delivery::default()
     };
+
     let mut calls = Vec::new();
     for node in &nodes {
         let connection = connect(node)?;
@@ -191,6 +198,7 @@ async fn send(
         };
         calls.push(async move { connection.call(request).await });
     }
+
     let results = LocalSet::new().run_until(in_parallel(calls)).await;
     for (node, result) in nodes.iter().zip(results) {
         match result {

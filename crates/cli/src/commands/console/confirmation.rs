@@ -83,15 +83,18 @@ impl Confirmations {
         if !self.has_terminal {
             return Err(Refusal::NoTerminal);
         }
+
         let mut changes = self.changes.borrow_mut();
         let newest = changes.back();
         if newest.is_some_and(|newest| matches!(newest.stage, Stage::Waiting(_) | Stage::Running)) {
             return Err(Refusal::Busy);
         }
+
         let description = change.describe(context);
         // The low bits of a version 4 UUID are random.
         let number = (Uuid::new_v4().as_u64_pair().1 % 9_000 + 1_000).to_string();
         output::print_stderr(&terminal::prompt(&description, &number));
+
         let requested = Requested {
             id: newest.map_or(1, |newest| newest.id + 1),
             description,
@@ -103,6 +106,7 @@ impl Confirmations {
             })),
         };
         let progress = requested.to_json();
+
         if changes.len() == CHANGES_REMEMBERED_MAX {
             changes.pop_front();
         }

@@ -59,6 +59,7 @@ impl Monitor {
             // A query that takes longer continues, and serves a later response.
             drop(timeout_at(deadline, query).await);
         }
+
         let lifetime =
             OBSERVATION_LIFETIME.saturating_add(self.session.options().timeout.unwrap_or(collect::TIMEOUT));
         let mut contexts = Vec::new();
@@ -71,6 +72,7 @@ impl Monitor {
                 _ => pending.push(name.clone()),
             }
         }
+
         let observations = collect::observations(&self.session, contexts);
         let mut status = to_json(&message::time(observations.now_s, 0), &diagnose(&observations));
         for (index, region) in layout(&observations).iter().enumerate() {
@@ -89,6 +91,7 @@ impl Monitor {
                 continue;
             }
             observed.is_being_queried = true;
+
             let observing = collect::observe_one(&self.session, name, context);
             let contexts = Rc::clone(&self.contexts);
             queries.push(spawn_local(async move {

@@ -170,6 +170,7 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
     let mut marker = None;
     let mut examined = 0;
     let mut found = 0;
+
     for _ in 0..KEY_PAGES_MAX {
         let request = DescribeReplicationRequest {
             key_id: None,
@@ -177,6 +178,7 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
             marker,
         };
         let page = connection.call(request).await?;
+
         examined += page.keys.len();
         for key in page.keys.iter().filter(|key| is_wanted(key)) {
             found += 1;
@@ -184,12 +186,14 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
                 keys.push(message::of(key));
             }
         }
+
         peers = page.peers;
         marker = page.next_marker;
         if marker.is_none() {
             break;
         }
     }
+
     Ok(json!({
         "Peers": peers.iter().map(message::of).collect::<Vec<_>>(),
         "Keys": keys,

@@ -96,11 +96,13 @@ pub(super) async fn serve(listener: TcpListener, state: Rc<State>) {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+
         let state = Rc::clone(&state);
         let service = service_fn(move |request| {
             let state = Rc::clone(&state);
             Box::pin(async move { Ok::<_, Infallible>(respond(&state, request).await) })
         });
+
         spawn_local(async move {
             let mut builder = http1::Builder::new();
             builder.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);

@@ -66,6 +66,7 @@ pub(super) fn prompt(description: &Description, number: &str) -> String {
         format!("The console requests: {}", description.title),
         String::new(),
     ];
+
     for (label, value) in &description.facts {
         let characters: Vec<char> = value.chars().collect();
         for (index, part) in characters.chunks(VALUE_COLUMNS).enumerate() {
@@ -74,6 +75,7 @@ pub(super) fn prompt(description: &Description, number: &str) -> String {
         }
     }
     lines.push(String::new());
+
     let mut line = String::new();
     for word in description.effect.split_whitespace() {
         if !line.is_empty() && line.len() + 1 + word.len() > TEXT_COLUMNS {
@@ -82,6 +84,7 @@ pub(super) fn prompt(description: &Description, number: &str) -> String {
         line.extend([if line.is_empty() { "" } else { " " }, word]);
     }
     lines.extend([line, String::new()]);
+
     lines.push(format!("Type {number} to confirm, or press Enter to decline:"));
     lines.join("\n")
 }

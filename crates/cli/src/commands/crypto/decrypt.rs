@@ -67,15 +67,18 @@ impl Decrypt {
             dry_run_modifiers: Vec::new(),
         };
         let mut response = session.kms()?.call(request).await?;
+
         let to_json = self.out.is_none() && session.format() == Format::Json;
         if to_json {
             return output::print_text(&output::json_text(&json::of(&response)));
         }
+
         let plaintext = Zeroizing::new(std::mem::take(&mut response.plaintext));
         payload::write_secret(self.out.as_deref(), &plaintext, Encoding::Raw)?;
         if session.format() == Format::Table {
             return Ok(());
         }
+
         let mut value = json::of(&response);
         if let Some(members) = value.as_object_mut() {
             members.remove("Plaintext");

@@ -242,6 +242,7 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
         multi_region: (arguments.multi_region || !arguments.replicas.is_empty()).then_some(true),
         xks_key_id: arguments.xks_key_id.clone(),
     };
+
     let replica = ReplicateKeyRequest {
         policy: request.policy.clone(),
         description: request.description.clone(),
@@ -249,6 +250,7 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
         tags: request.tags.clone(),
         ..Default::default()
     };
+
     let mut response = session.kms()?.call(request).await?;
     if !arguments.replicas.is_empty() {
         let created = response.key_metadata.ok_or(Failure::Incomplete("KeyMetadata"))?;
@@ -259,6 +261,7 @@ async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure>
         replicate_to_all(session, &replica, &arguments.replicas).await?;
         response.key_metadata = Some(describe(&session.kms()?, &created.key_id).await?);
     }
+
     let value = json::of(&response);
     output::print(session.format(), &value, || table(&value["KeyMetadata"]))
 }

@@ -42,6 +42,7 @@ impl Connect {
         let connection = session.kms()?;
         let store = describe(&connection, &self.key_store).await?;
         let id = &store.custom_key_store_id;
+
         if store.restored_key_count() > 0 && store.connection_state == "DISCONNECTED" && !self.yes {
             confirm(&restore_warning(session, &store).await, false)?;
         }
@@ -53,10 +54,12 @@ impl Connect {
                 self.yes,
             )?;
         }
+
         let request = ConnectCustomKeyStoreRequest {
             custom_key_store_id: id.clone(),
         };
         connection.call(request).await?;
+
         let check = async || match describe(&connection, id).await? {
             store if self.no_wait || store.connection_state != "CONNECTING" => Ok(store),
             _ => Err(Failure::NotYet("it is still CONNECTING".to_owned())),

@@ -115,6 +115,7 @@ impl Create {
             xks_proxy_uri_endpoint: self.proxy.endpoint_uri.clone(),
             ..Default::default()
         };
+
         if let Some(path) = &self.trust_anchor {
             let pem = payload::read_plain(path, &TRUST_ANCHOR)?;
             request.trust_anchor_certificate = Some(decode(path, &pem)?.to_string());
@@ -130,6 +131,7 @@ impl Create {
             request.xks_proxy_uri_path = Some(path);
             request.xks_proxy_authentication_credential = Some(credential);
         }
+
         let response = connection.call(request).await?;
         output::print(session.format(), &json::of(&response), || {
             let id = &response.custom_key_store_id;

@@ -169,6 +169,7 @@ impl StoreReport {
         if newest.state == "FAILED" {
             notes.extend(newest.problem.clone());
         }
+
         for (node, view) in self.by_node() {
             for member in &view.members {
                 members.push(with_node(message::of(member), *node));
@@ -189,6 +190,7 @@ impl StoreReport {
                 )
             }));
         }
+
         let mut parts = vec![output::record(&message::of(newest), STORE)];
         if !members.is_empty() {
             parts.push(output::list(&members, MEMBERS));

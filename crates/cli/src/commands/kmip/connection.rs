@@ -129,8 +129,10 @@ impl Connection {
                     .await?
             }
         };
+
         stream.write_all(message).await?;
         stream.flush().await?;
+
         let mut header = [0; HEADER_BYTES];
         stream.read_exact(&mut header).await?;
         let (tag::RESPONSE_MESSAGE, _, length @ ..=RESPONSE_BYTES_MAX) = parse_header(header) else {
@@ -138,9 +140,11 @@ impl Connection {
                 "it does not speak KMIP, or its response exceeds 32 MiB",
             ));
         };
+
         let mut response = Zeroizing::new(vec![0; HEADER_BYTES + length]);
         response[..HEADER_BYTES].copy_from_slice(&header);
         stream.read_exact(&mut response[HEADER_BYTES..]).await?;
+
         self.stream = Some(stream);
         Ok(response)
     }

@@ -67,6 +67,7 @@ impl Import {
     pub(crate) async fn run(&self, format: Format) -> Result<(), Failure> {
         let mut transfer = self.transfer()?;
         transfer.connect().await.map_err(not_started)?;
+
         let (ids, is_complete) = if self.ids.is_empty() {
             transfer.list().await.map_err(not_started)?
         } else {
@@ -79,12 +80,14 @@ impl Import {
             )));
         }
         let is_complete = self.expect.map_or(is_complete, |expected| expected == ids.len());
+
         let mut rows = Vec::new();
         let mut left = ids.len();
         for id in &ids {
             let copied = transfer.copy(id).await;
             let is_disconnected = matches!(copied, Err(CallError::Connection(..)));
             left -= usize::from(copied.is_ok());
+
             let (result, notes) = match copied {
                 Ok((outcome, notes)) => (format!("{outcome:?}"), notes),
                 Err(error) => ("Failed".to_owned(), vec![error.to_string()]),
@@ -99,6 +102,7 @@ impl Import {
                 break;
             }
         }
+
         let report = json!({ "Objects": rows, "Remaining": left, "IsListComplete": is_complete });
         output::print(format, &report, || {
             format!("{} of {} done.", ids.len() - left, count(ids.len(), "object"))

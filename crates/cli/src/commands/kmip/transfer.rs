@@ -87,6 +87,7 @@ impl Transfer {
         let mut ids = Vec::new();
         let mut seen = BTreeSet::new();
         let mut fields = Vec::new();
+
         loop {
             let is_paging = !fields.is_empty();
             match self.source.call(item(Locate, fields)).await {
@@ -110,6 +111,7 @@ impl Transfer {
                     }
                 }
             }
+
             fields = vec![
                 tag::MAXIMUM_ITEMS.integer(PAGE_IDS),
                 tag::OFFSET_ITEMS.integer(i32::try_from(ids.len()).unwrap_or(i32::MAX)),
@@ -221,6 +223,7 @@ impl Transfer {
                 .find(|held| unique_name(held).as_ref() == Some(&name))
                 .cloned()
         };
+
         let holders = self.target.call(item(Locate, [attribute.clone()])).await?;
         for other in ids_in(&holders).filter(|other| *other != id) {
             let original = unless_refused(self.source.call(on(other, GetAttributes, [])).await)?.ok_or_else(|| {
@@ -229,6 +232,7 @@ impl Transfer {
                 ))
             })?;
             let copy = self.target.call(on(other, GetAttributes, [])).await?;
+
             let is_same = if is_destroyed(&original) {
                 value_of(&copy, "Initial Date") == value_of(&original, "Initial Date")
             } else {
@@ -241,6 +245,7 @@ impl Transfer {
                 );
                 return Err(Reason::ObjectAlreadyExists.because(message).into());
             }
+
             let has_lost_name = find(&original).is_none() || is_destroyed(&original);
             if has_lost_name && let Some(held) = find(&copy) {
                 let instance = held

@@ -69,6 +69,7 @@ fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
     let action = || format!("cannot change {}", path.display());
     let text = kms_text::read(path).map_err(Failure::local(action()))?;
     let changed = config::with_default_context(&text, name);
+
     let understood =
         Config::parse(&changed).is_ok_and(|config| config.default_context.as_deref() == Some(name));
     if !understood {
@@ -78,6 +79,7 @@ fn set_default(path: &Path, name: &str) -> Result<(), Failure> {
         );
         return Err(Failure::Usage(message));
     }
+
     let write = || {
         let file = AtomicFile::new(path, PRIVATE)?;
         file.file().write_all(changed.as_bytes())?;

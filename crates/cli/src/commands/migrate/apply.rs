@@ -78,6 +78,7 @@ async fn send(admin: &Connection, plan: &Plan, dry_run: bool) -> Result<AdoptKey
             .iter()
             .map(|batch| Sha256::digest(batch.encode_to_vec()).to_vec()),
     );
+
     let mut progress = Progress::start(if dry_run { "Checked" } else { "Applied" }, plan.wanted().count());
     let mut all = AdoptKeysResponse::default();
     for batch in batches {
@@ -88,6 +89,7 @@ async fn send(admin: &Connection, plan: &Plan, dry_run: bool) -> Result<AdoptKey
             ..batch
         };
         let response = admin.call(request).await?;
+
         all.adopted_key_arns.extend(response.adopted_key_arns);
         all.existing_key_arns.extend(response.existing_key_arns);
         all.deleted_key_arns.extend(response.deleted_key_arns);

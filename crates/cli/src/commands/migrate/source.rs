@@ -50,6 +50,7 @@ impl Source {
     async fn keys(&self) -> Result<Vec<PlannedKey>, Error> {
         let listed = self.list("ListKeys", "Keys", json!({})).await?;
         let arns = BTreeSet::from_iter(listed.iter().map(|key| text(&key["KeyArn"])));
+
         let mut aliases: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for alias in self.list("ListAliases", "Aliases", json!({})).await? {
             aliases
@@ -57,6 +58,7 @@ impl Source {
                 .or_default()
                 .push(text(&alias["AliasName"]));
         }
+
         let mut progress = Progress::start("Read", arns.len());
         let reads = arns
             .into_iter()

@@ -24,6 +24,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
         Ok(crate::json::of(&admin.call(request).await?))
     };
     let mut report = Page::ALL.fetch("Keys", fetch).await?;
+
     let configured = previous_services(&admin).await?;
     report["PreviousKms"] = json!(configured);
     output::print(session.format(), &report, || {
@@ -44,6 +45,7 @@ fn describe(keys: &[Value], configured: &[String]) -> String {
         }
     }
     rows.sort_by_cached_key(|row| std::cmp::Reverse(row["LastReadAt"].to_string()));
+
     let mut lines = vec![
         if configured.is_empty() {
             "Reading through is off.".to_owned()

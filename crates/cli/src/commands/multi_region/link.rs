@@ -38,12 +38,14 @@ pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
     }
     let replicas = regions.iter().map(|region| session.admin_of(region, TIMEOUT));
     let replicas: Vec<Connection> = replicas.collect::<Result<_, _>>()?;
+
     let question = format!(
         "The replicas in {} will lose their own policies and tags. They will follow the primary's policy, \
          tags, aliases and enabled state.",
         regions.join(", ")
     );
     confirm(&question, yes)?;
+
     let check = CheckApprovalRequest {
         link_key: Some(link_request(&primary, false)?),
         ..Default::default()
@@ -54,9 +56,11 @@ pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
         .map(|region| (region, check.clone()))
         .collect();
     Box::pin(approve::check_all(calls)).await?;
+
     for region in replicas.iter().chain([&here]) {
         set_link(region, &primary, false).await?;
     }
+
     let revision = describe_copy(&here, key).await?.shared_revision;
     let mut rows = Vec::new();
     for (region, connection) in regions.iter().zip(&replicas) {
@@ -72,6 +76,7 @@ pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
         let copy = until(&format!("the replica in {region}"), LINK_TIMEOUT, follows).await?;
         rows.push(json!({ "Region": region, "AliasesTaken": copy.aliases_taken }));
     }
+
     output::print(session.format(), &json!({ "Replicas": rows }), || {
         output::list(&rows, REPLICAS)
     })

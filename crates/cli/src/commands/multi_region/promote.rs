@@ -33,6 +33,7 @@ impl Promote {
             primary_region: self.region.clone(),
         };
         connection.call(request).await?;
+
         let what = format!("the move of the primary to {}", self.region);
         let settled = |key: &KeyMetadata| key.key_state == "Enabled" && primary_region(key) == self.region;
         let waiting = self.wait.for_key(&connection, &self.key, settled, &what);
@@ -43,6 +44,7 @@ impl Promote {
                          Updating: Encrypt and Decrypt work, but its configuration cannot be changed",
         };
         self.wait.for_region(&other, session, waiting).await?;
+
         let sentence = if self.wait.is_requested() {
             format!("the primary of {} is now in {}", self.key, self.region)
         } else {

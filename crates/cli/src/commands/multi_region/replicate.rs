@@ -48,6 +48,7 @@ impl Replicate {
         } else {
             None
         };
+
         let request = ReplicateKeyRequest {
             key_id: self.key.clone(),
             replica_region: self.region.clone(),
@@ -63,6 +64,7 @@ impl Replicate {
             }
             response => response?,
         };
+
         let replica = response.replica_key_metadata.as_ref();
         let given = self.key.rsplit('/').next().unwrap_or_default();
         let key_id = replica.map_or(given, |replica| &replica.key_id).to_owned();
@@ -79,6 +81,7 @@ impl Replicate {
             self.wait.for_key(target, &key_id, settled, &what).await
         };
         self.wait.for_region(&other, session, waiting).await?;
+
         if let Some(target) = target {
             response.replica_key_metadata = Some(super::wait::describe(&target, &key_id).await?);
         }

@@ -127,12 +127,14 @@ impl BackupCommand {
 async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     let file = start_large(out)?;
     let mut writer = kms_backup::PeriodicSyncWriter::new(file.file());
+
     let connection = session.admin(TIMEOUT)?;
     let mut pieces = connection.stream_backup(2 * FRAME_BYTES_MAX).await?;
     let broken = |status| Failure::from_status(&status, "the node", "", Repeat::Reads);
     while let Some(piece) = pieces.next().await.map_err(broken)? {
         writer.write_all(&piece.data).map_err(cannot_write(out))?;
     }
+
     let checked = check_file(file.temporary_path())?;
     file.create().map_err(cannot_write(out))?;
     Ok(checked)

@@ -77,6 +77,7 @@ impl CouncilCommand {
         if let Self::Refound(refound) = self {
             return refound.run(session).await;
         }
+
         let connection = session.admin(TIMEOUT.max(std::time::Duration::from_secs(20)))?;
         let council = match self {
             Self::Form { why } => {
@@ -104,6 +105,7 @@ impl CouncilCommand {
                     let council = get_council(&connection).await?;
                     confirm(&dismissal_warning(council, region, break_glass.is_some()), false)?;
                 }
+
                 let request = DismissFromCouncilRequest {
                     region: region.clone(),
                     reason: why.reason.clone(),
@@ -118,6 +120,7 @@ impl CouncilCommand {
                 response.council
             }
         };
+
         show(session, council)
     }
 }

@@ -92,11 +92,13 @@ impl Drill {
             admin: session.admin_of(&self.to, PROMOTION_TIMEOUT)?,
             probes: BTreeMap::new(),
         };
+
         drill_run.check_accounts().await?;
         let (_, planned) = drill_run.promote(true).await?;
         for region in planned.keys() {
             session.admin_of(region, PROMOTION_TIMEOUT)?;
         }
+
         let question = format!(
             "This is a real failover and failback of {} in {}. Encrypt and Decrypt keep working, but \
              rotations and primary moves of the affected keys are rejected during the drill.",
@@ -104,9 +106,11 @@ impl Drill {
             self.lost
         );
         confirm(&question, self.yes)?;
+
         let report = drill_run.execute().await;
         drill_run.clean_up().await;
         let report = report?;
+
         output::print(session.format(), &report, || {
             with_refusals(output::record(&report, REPORT), &report)
         })?;
@@ -124,6 +128,7 @@ impl DrillRun<'_> {
         if self.drill.move_accounts {
             return Ok(());
         }
+
         let mut request = Some(ListAccountsRequest::default());
         while let Some(page_request) = request {
             let page = self.admin.call(page_request).await?;
@@ -169,6 +174,7 @@ impl DrillRun<'_> {
     async fn execute(&mut self) -> Result<Value, Failure> {
         let Drill { lost, to, .. } = self.drill;
         self.prepare_probes().await?;
+
         let started = Instant::now();
         let (resolution, successors) = self.promote(false).await?;
         self.wait_for_primaries(&self.successor, to).await?;
@@ -176,9 +182,11 @@ impl DrillRun<'_> {
         self.wait_for_primaries(&self.lost, to).await?;
         let returned_after = started.elapsed();
         let changes_lost = self.changes_lost().await?;
+
         let (given_back, refused) = self.fail_back(successors.keys()).await?;
         self.wait_for_primaries(&self.lost, lost).await?;
         self.wait_for_primaries(&self.successor, lost).await?;
+
         Ok(json!({
             "Resolution": resolution,
             "Keys": successors.values().sum::<u64>(),
@@ -196,6 +204,7 @@ impl DrillRun<'_> {
             self.create_probe().await?;
         }
         self.wait_for_primaries(&self.successor, &self.drill.lost).await?;
+
         for key_id in self.probes.keys().cloned() {
             let rotation_period_in_days = Some(PERIOD_DAYS);
             let request = EnableKeyRotationRequest {
@@ -217,6 +226,7 @@ impl DrillRun<'_> {
         let mut refused = Vec::new();
         for region in successors {
             let admin = self.session.admin_of(region, PROMOTION_TIMEOUT)?;
+
             // Retry, because a key can move only after the region has acknowledged all of its state. A
             // disabled key never moves.
             let mut left = None;
@@ -237,6 +247,7 @@ impl DrillRun<'_> {
                 give_back_all,
             )
             .await;
+
             match left {
                 Some(left) => refused.extend(left),
                 None => result?,

@@ -165,6 +165,7 @@ pub(crate) async fn settle_keys(
     };
     let all = pages::rows(&all, "Keys").iter();
     let all = all.filter_map(|row| row["Key"].as_str().map(str::to_owned));
+
     let connection = session.admin(TIMEOUT)?;
     let mut left: Vec<UndoneChanges> = Vec::new();
     let mut refused = None;
@@ -182,6 +183,7 @@ pub(crate) async fn settle_keys(
             Err(failure) => return Err(failure),
         }
     }
+
     if let Some(failure) = refused {
         return Err(failure);
     }
@@ -300,11 +302,13 @@ pub(crate) async fn give_back(
             marker: sum.next_marker.take(),
         };
         let page = connection.call(request).await?;
+
         sum.moving += page.moving;
         sum.moved = page.moved.map(|moved| moved + sum.moved.unwrap_or(0));
         sum.unfinished += page.unfinished;
         sum.declined += page.declined;
         sum.refused.extend(page.refused);
+
         sum.next_marker = page.next_marker;
         if sum.next_marker.is_none() {
             return Ok(sum);

@@ -268,6 +268,7 @@ impl Promote {
                 approval_instructions(approval)
             );
         }
+
         let keys: u64 = response.successors.iter().map(|successor| successor.keys).sum();
         let keys = count(keys, "key");
         let resolution = response.resolution;
@@ -279,6 +280,7 @@ impl Promote {
                  kmsctl --context {region} region unfence --dry-run"
             );
         }
+
         let mut text = if self.dry_run {
             format!("{keys} would fail over; latest resolution: {resolution}\n\n")
         } else {

@@ -79,8 +79,10 @@ impl Readiness {
                 self.lost
             )));
         }
+
         let lost = session.admin_of(lost_context, TIMEOUT)?;
         let stand_in = session.admin_of(to_context, TIMEOUT)?;
+
         let mut report = Report::default();
         for (region, connection) in [(&self.to, &stand_in), (&self.lost, &lost)] {
             let mut marker = None;
@@ -92,6 +94,7 @@ impl Readiness {
                         page.region
                     )));
                 }
+
                 if *region == self.to && !page.stands_in {
                     report.add_not_configured(&self.lost, &self.to);
                 }
@@ -102,6 +105,7 @@ impl Readiness {
                     )?;
                     report.compare(&page.samples, &before, &during)?;
                 }
+
                 marker = page.next_marker;
                 if marker.is_none() || report.is_full() {
                     break;

@@ -91,6 +91,7 @@ impl Bootstrap {
                 Err(failure) if failure.exit_code() == ExitCode::Unavailable => failure.to_string(),
                 Err(failure) => return Err(failure),
             };
+
             if Instant::now() >= deadline {
                 return Err(Failure::SetupTimedOut(format!(
                     "timed out after {:?}: {reason}\nFix this and run the command again.",
@@ -103,6 +104,7 @@ impl Bootstrap {
             }
             sleep(RETRY_INTERVAL).await;
         };
+
         let value = json!({
             "Region": region,
             "Incarnation": incarnation,
@@ -172,6 +174,7 @@ impl Bootstrap {
                 reasons.join("\n  ")
             )));
         }
+
         let mut listed = Vec::<&Node>::new();
         let mut members = Vec::new();
         for member in &self.members {
@@ -189,6 +192,7 @@ impl Bootstrap {
                 ..member.clone()
             });
         }
+
         // An interrupted bootstrap must be resumed on a node that has already joined the Raft group.
         let target = listed.iter().min_by_key(|node| node.status.members.is_empty());
         let target = target.ok_or(Failure::Incomplete("Members"))?;

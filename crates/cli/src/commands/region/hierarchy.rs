@@ -116,6 +116,7 @@ impl DestroyDeletedKeys {
                 keys = rotate(session, true).await?;
             }
         }
+
         let has_sessions = keys
             .retiring_wrapping_keys
             .iter()
@@ -124,6 +125,7 @@ impl DestroyDeletedKeys {
             confirm(END_SESSIONS, options.yes)?;
             keys = request_end_of_sessions(session).await?;
         }
+
         // A root key rotation that began too early must end first, and is followed by another.
         while keys.destruction_started_at.is_some() {
             keys = if keys.root_key_rotation.is_some() {

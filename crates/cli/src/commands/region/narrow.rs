@@ -29,6 +29,7 @@ fn wrap(line: &str) -> Vec<String> {
     let width = WIDTH.saturating_sub(start).max(1);
     let head: String = line.chars().take(start).collect();
     let mut rest: Vec<char> = line.chars().skip(start).collect();
+
     let mut lines = Vec::new();
     while rest.len() > width {
         let space = rest[..=width].iter().rposition(|letter| *letter == ' ');
@@ -38,6 +39,7 @@ fn wrap(line: &str) -> Vec<String> {
         rest = after.into_iter().skip_while(|letter| *letter == ' ').collect();
     }
     lines.push(rest.into_iter().collect());
+
     let indent = " ".repeat(start);
     let with_head = |(index, text): (usize, &String)| {
         let before = if index == 0 { &head } else { &indent };

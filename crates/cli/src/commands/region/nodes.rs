@@ -159,6 +159,7 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
             }
         }
     }
+
     output::print(session.format(), &json!({ "Nodes": rows }), || {
         let columns = [
             ("NODE", "/Endpoint"),
@@ -169,6 +170,7 @@ pub(super) async fn snapshot(session: &Session) -> Result<(), Failure> {
         ];
         narrow::list(&rows, &columns)
     })?;
+
     match (failed, unreachable) {
         (Some(failure), _) => Err(failure),
         (None, Some(failure)) if done == 0 => Err(failure),

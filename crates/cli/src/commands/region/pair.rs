@@ -27,6 +27,7 @@ pub(super) async fn pair(
 ) -> Result<(), Failure> {
     let here = session.admin(TIMEOUT)?;
     let there = session.admin_of(with, TIMEOUT)?;
+
     let their_identity = fetch_identity(&there).await?;
     let mut question = format!("This region will trust:\n{}", describe(&their_identity)?);
     let own_identity = if mutual {
@@ -46,6 +47,7 @@ pub(super) async fn pair(
     if yes {
         output::print_stderr(&question);
     }
+
     if let Some(own_identity) = &own_identity {
         let check = |peer: &GetRegionIdentityResponse| CheckApprovalRequest {
             pair_region: Some(pair_request(peer, pinned_only)),
@@ -54,12 +56,14 @@ pub(super) async fn pair(
         let calls = vec![(&here, check(&their_identity)), (&there, check(own_identity))];
         Box::pin(approve::check_all(calls)).await?;
     }
+
     let pinned_here = pin(&here, &their_identity, pinned_only).await?;
     let mut pairs = vec![message::of(&pinned_here)["Pair"].take()];
     if let Some(own_identity) = &own_identity {
         let pinned_there = pin(&there, own_identity, pinned_only).await?;
         pairs.push(message::of(&pinned_there)["Pair"].take());
     }
+
     output::print(session.format(), &json!({ "Pairs": pairs }), || {
         let names: Vec<&str> = pairs
             .iter()
@@ -101,6 +105,7 @@ pub(super) async fn peers(session: &Session) -> Result<(), Failure> {
                 row
             })
             .collect();
+
         let contacts = [
             ("REGION", "/Identity/Name"),
             ("LAST HEARD", "/Heard"),

@@ -122,6 +122,7 @@ fn tables(best: &Value, nodes: &[Value], verbose: bool) -> String {
     let pick = |keep: fn(&Value) -> bool| rows.iter().filter(|row| keep(row)).cloned().collect::<Vec<_>>();
     let responding = pick(|row| row.get("Error").is_none());
     let noted = pick(|row| row["Note"].is_string());
+
     let region = [REGION, if verbose { REGION_DETAILS } else { &[] }].concat();
     let mut tables = vec![narrow::record(best, &region), narrow::list(&rows, NODES)];
     if !noted.is_empty() {

@@ -51,10 +51,12 @@ impl Add {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let quorum = self.check_arguments(session)?;
         let Nodes { mut nodes, missing } = Nodes::survey(session).await?.take_unsealed()?;
+
         // One node goes first, if possible one that has the seal. A mistake then changes nothing, a wrong PIN
         // reaches a token only once, and nodes that share a token do not each generate a key in it.
         nodes.sort_by_key(|node| node.seal(self.name.as_str()).is_none());
         let (first, others) = nodes.split_first().ok_or(Failure::Incomplete("node"))?;
+
         let existing = first.seal(self.name.as_str());
         let (seals, secret) = match (existing, self.provider.as_deref()) {
             (Some(seal), Some(provider)) if seal.provider != provider => {
@@ -70,6 +72,7 @@ impl Add {
             (_, Some("shamir")) => self.create_shares(first, quorum).await?,
             (_, Some(_)) => self.create_passphrase(first).await?,
         };
+
         let name = self.name.to_string();
         let request = AddSealRequest { name, seals, secret };
         let outcome = add(Rc::clone(first), request.clone()).await;
@@ -79,6 +82,7 @@ impl Add {
                  node, and destroy them otherwise.",
             );
         }
+
         let mut outcomes = vec![(first.id, Ok(outcome?))];
         outcomes.extend(each(others, |node| add(node, request.clone())).await);
         report(session, outcomes, &missing)

@@ -147,6 +147,7 @@ impl Nodes {
         if new.is_empty() {
             return Ok(Vec::new());
         }
+
         let request = InstallSealsRequest {
             seals: source.export_seals().await?,
         };
@@ -196,6 +197,7 @@ pub(super) fn report(
             }
         }
     }
+
     if !lines.is_empty() {
         output::print(
             session.format(),
@@ -203,6 +205,7 @@ pub(super) fn report(
             || lines.join("\n"),
         )?;
     }
+
     let is_one_error = failures
         .windows(2)
         .all(|pair| pair[0].1.to_string() == pair[1].1.to_string());
@@ -212,6 +215,7 @@ pub(super) fn report(
             return Err(failure);
         }
     }
+
     let failed = failures
         .iter()
         .map(|(id, failure)| format!("node {id}: {failure}"));

@@ -105,6 +105,7 @@ impl Rotate {
             }
             (None, ..) => self.options.begin(session, &keys).await?,
         };
+
         if keys.root_key_rotation.is_some() {
             print_stderr("Store the new secrets safely. Then present them with: kmsctl seal rotate --resume");
         }
@@ -201,6 +202,7 @@ impl RootKeyOptions {
     fn save(&self, begun: BeginRootKeyRotationResponse, node: &Node) -> Result<(), Failure> {
         let texts = Zeroizing::new(begun.shares);
         let file = Zeroizing::new(begun.root_key_file);
+
         match &self.key_file_out {
             Some(_) if file.is_empty() => print_stderr(
                 "The nodes issue no secrets (seal.allow_new_secrets). Copy the root key file from one of them, \
@@ -221,6 +223,7 @@ impl RootKeyOptions {
             }
             None => {}
         }
+
         if let Some(out) = &self.shares_out {
             let mut shares = Vec::new();
             for text in texts.iter() {

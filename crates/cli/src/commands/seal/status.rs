@@ -55,10 +55,12 @@ fn tables(nodes: &[Value], missing: &[String]) -> String {
             "unsealed"
         });
         node_rows.push(row);
+
         let has_several_keys = seals
             .iter()
             .any(|seal| seal["RootKeyId"] != seals[0]["RootKeyId"]);
         seal_rows.extend(seals.iter().map(|seal| seal_row(id, seal, has_several_keys)));
+
         // The reason of a sealed node includes its other problems.
         match node["Reason"].as_str().or(node["Problem"].as_str()) {
             Some(reason) => notes.push(format!("node {id}: {reason}")),
@@ -71,6 +73,7 @@ fn tables(nodes: &[Value], missing: &[String]) -> String {
             })),
         }
     }
+
     let notes = notes.iter().chain(missing);
     let notes: Vec<String> = notes.map(|note| note.replace(char::is_control, " ")).collect();
     [

@@ -46,6 +46,7 @@ impl Unseal {
             .await;
             nodes = Nodes::survey(session).await?;
         }
+
         let (sealed, unsealed): (Vec<_>, Vec<_>) =
             nodes.nodes.into_iter().partition(|node| node.seals.sealed);
         let mut outcomes = Vec::new();
@@ -57,6 +58,7 @@ impl Unseal {
             };
             outcomes.push((node.id, Ok(text.to_owned())));
         }
+
         if !sealed.is_empty() {
             let secret = self.read_secret(&sealed)?;
             let results = each(&sealed, |node| unseal(node, secret.clone())).await;
@@ -91,6 +93,7 @@ impl Unseal {
             (true, _) if !self.ask_passphrase => "shamir",
             _ => "passphrase",
         };
+
         if self.secret.provider().is_none() {
             let ids: Vec<String> = sealed.iter().map(|node| node.id.to_string()).collect();
             output::print_stderr(&format!(

@@ -50,11 +50,13 @@ pub(super) async fn create(
         ));
         return Ok(());
     };
+
     let admin = &home.live()?.admin;
     let files = AwsFiles::new(installation);
     let Some(credentials) = ensure_access_key(installation, admin, &files, id, report).await? else {
         return Ok(());
     };
+
     let has_new_profiles = files.add_profiles(&credentials)?;
     if files.pending.exists() {
         // A request from an interrupted run may have been applied only after this run's first cleanup.
@@ -65,6 +67,7 @@ pub(super) async fn create(
             files.pending.display()
         )))?;
     }
+
     let paths = format!("{} and {}", files.config.display(), files.credentials.display());
     if has_new_profiles {
         report.done(Step::Profiles, &format!("wrote the AWS profiles to {paths}"))?;
@@ -89,6 +92,7 @@ async fn ensure_account(
     for region in regions {
         copies.extend(find_account(&region.live()?.admin, id).await?);
     }
+
     if let Some(account) = copies.into_iter().max_by_key(|account| account.revision) {
         let message = format!(
             "account {id} already exists, with home region {}",
@@ -97,6 +101,7 @@ async fn ensure_account(
         report.skipped(Step::Account, &message)?;
         return Ok(account);
     }
+
     let home = regions
         .iter()
         .find(|region| region.name == topology.home_region());
@@ -233,9 +238,11 @@ async fn wait_for_replication(
             "the saved access key {id} is not active in this installation. Create another with `kmsctl access-keys create`."
         ));
     }
+
     if !report.has_changes() {
         return Ok(());
     }
+
     // The key's user is replicated separately, and only the outbox shows its progress.
     let attempt = async || {
         let request = DescribeReplicationRequest {

@@ -64,17 +64,20 @@ impl Apply {
 
 async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) -> Result<(), Failure> {
     seals::distribute(installation, report).await?;
+
     let mut all = survey::survey(installation).await?;
     guards::check(installation, &all)?;
     for region in &all {
         seals::check_root_keys(installation, region, report);
     }
+
     for region in &mut all {
         Box::pin(membership::reconcile(installation, region, yes, report)).await?;
         regions::bootstrap(installation, region, report).await?;
         Box::pin(backups::adopt(installation, region, report)).await?;
         Box::pin(backups::require(installation, region, report)).await?;
     }
+
     regions::pair(installation, &mut all, report).await?;
     council::complete(installation, &mut all, report).await?;
     account::create(installation, &all, report).await?;

@@ -76,6 +76,7 @@ impl<'a> AwsFiles<'a> {
             credentials.id, *credentials.secret
         ));
         let ca = self.installation.operator.join("client-ca.pem");
+
         let mut changed = false;
         for nodes in topology
             .nodes()
@@ -90,6 +91,7 @@ impl<'a> AwsFiles<'a> {
                 "region = {region}\nendpoint_url = {endpoint}\nca_bundle = {}\n",
                 ca.display()
             );
+
             changed |= add_section(&self.credentials, &format!("[{profile}]"), &secrets)?;
             changed |= add_section(&self.config, &format!("[profile {profile}]"), &settings)?;
             changed |= self.update_endpoint(&nodes[0], &endpoint)?;
@@ -106,6 +108,7 @@ impl<'a> AwsFiles<'a> {
         if recorded.as_str() == endpoint {
             return Ok(false);
         }
+
         let start = |url: &str| {
             format!(
                 "[profile {}]\nregion = {region}\nendpoint_url = {url}\n",
@@ -117,12 +120,14 @@ impl<'a> AwsFiles<'a> {
         } else {
             start(recorded.as_str())
         };
+
         let existing = read_or_empty(&self.config)?;
         let updated = existing.replace(&previous, &start(endpoint));
         let changed = updated != *existing;
         if changed {
             write_private(&self.config, updated.as_bytes()).map_err(file_error)?;
         }
+
         write_private(&record, endpoint.as_bytes()).map_err(file_error)?;
         Ok(changed)
     }

@@ -19,6 +19,7 @@ pub(super) async fn complete(
     if regions.len() == 1 {
         return report.skipped(Step::Council, "a single region needs no council");
     }
+
     let known = regions
         .iter()
         .filter_map(|region| region.live.as_ref())
@@ -27,6 +28,7 @@ pub(super) async fn complete(
         .max_by_key(|council| council.resolution)
         .cloned()
         .unwrap_or_default();
+
     let initial_resolution = council.resolution;
     if initial_resolution == 0 {
         council = form(installation, regions).await?;
@@ -35,6 +37,7 @@ pub(super) async fn complete(
             &format!("formed the council of {}", member_names(&council)),
         )?;
     }
+
     for region in regions.iter() {
         let name = &region.name;
         if is_member(&council, region) {
@@ -47,15 +50,18 @@ pub(super) async fn complete(
             ));
             continue;
         }
+
         council = admit(installation, regions, &council, name).await?;
         report.done(Step::Council, &format!("admitted {name} to the council"))?;
     }
+
     if council.resolution == initial_resolution {
         report.skipped(
             Step::Council,
             &format!("the council already consists of {}", member_names(&council)),
         )?;
     }
+
     for region in regions.iter_mut().filter(|region| is_member(&council, region)) {
         wait_for_resolution(installation, region, council.resolution).await?;
         region.update_record(installation, |record| record.joined_council = true)?;
@@ -73,6 +79,7 @@ fn sites<'a>(installation: &Installation, regions: &'a [Region]) -> impl Iterato
 /// Has the first site form the council.
 async fn form(installation: &Installation, regions: &[Region]) -> Result<Council, Failure> {
     wait_for_heartbeats(installation, regions).await?;
+
     let site = sites(installation, regions).next();
     let admin = &site.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
     let request = FormCouncilRequest {
@@ -91,6 +98,7 @@ async fn admit(
     name: &str,
 ) -> Result<Council, Failure> {
     wait_for_heartbeats(installation, regions).await?;
+
     let member = sites(installation, regions).find(|region| is_member(council, region));
     let admin = &member.ok_or(Failure::Incomplete("Members"))?.live()?.admin;
     let request = AdmitToCouncilRequest {

@@ -54,6 +54,7 @@ impl Installation {
                 topology.operators.join(", ")
             )));
         }
+
         let first = topology.operators.first().map_or("", String::as_str);
         let operator = operator_folder(&out, operator.unwrap_or(first));
         let regions = topology.regions.keys().map(|region| out.join(region));
@@ -64,6 +65,7 @@ impl Installation {
             )));
         }
         let (config, credentials) = credentials(&operator, options)?;
+
         let cannot_lock = || Failure::local(format!("cannot lock {}", out.display()));
         let path = out.join("apply.lock");
         let lock = File::create(path).map_err(cannot_lock())?;
@@ -74,6 +76,7 @@ impl Installation {
                 out.display()
             )),
         })?;
+
         Ok(Self {
             topology,
             out,

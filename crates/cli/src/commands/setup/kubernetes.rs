@@ -35,6 +35,7 @@ pub(super) fn next_steps(topology: &Topology, out: &Path, written: &[String]) ->
             )
         };
         let values = shell_word(&folder.join("values.yaml"));
+
         if is_written("secrets/bootstrap.yaml") {
             text += &format!(
                 "If {region} is a new region, install it within a day:\n  kubectl create namespace {namespace}\n{}  \
@@ -43,6 +44,7 @@ pub(super) fn next_steps(topology: &Topology, out: &Path, written: &[String]) ->
             );
             continue;
         }
+
         let secrets = ["secrets/certificates.yaml", "secrets/root-key.yaml"];
         let mut commands: String = secrets
             .into_iter()
@@ -57,5 +59,6 @@ pub(super) fn next_steps(topology: &Topology, out: &Path, written: &[String]) ->
             text += &format!("Update {region}:\n{commands}");
         }
     }
+
     Ok(text + "docs/operations/kubernetes.md has the steps to install a region, replace a node and restore.\n")
 }

@@ -27,6 +27,7 @@ pub(super) async fn protect(
             .map(|health| health.protected_accounts.clone())
             .max_by_key(|stored| stored.len())
             .unwrap_or_default();
+
         for account in listed {
             if partners.is_empty() {
                 break;
@@ -47,6 +48,7 @@ pub(super) async fn protect(
                 ));
             }
         }
+
         for (account, _) in stored
             .iter()
             .filter(|(account, partners)| !partners.is_empty() && !listed.contains(account))
@@ -57,6 +59,7 @@ pub(super) async fn protect(
             ));
         }
     }
+
     let checks = due.iter().map(|(_, admin, request)| {
         (
             *admin,
@@ -67,6 +70,7 @@ pub(super) async fn protect(
         )
     });
     approve::check_all(checks.collect()).await?;
+
     // Setup creates only the first account, so its protection must not depend on the others.
     due.sort_by_key(|(.., request)| request.account_id != installation.topology.account);
     for (name, admin, request) in due {

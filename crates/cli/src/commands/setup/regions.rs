@@ -29,7 +29,9 @@ pub(super) async fn bootstrap(
         report.done(Step::Bootstrap, &format!("bootstrapped {name}"))?;
         region.nodes.iter().map(|(node, _)| node.clone()).collect()
     };
+
     region.nodes = wait_until_serving(installation, &name, &serving).await?;
+
     if region.live.is_none() {
         region.live = Some(LiveRegion::read(installation, region).await?);
     }
@@ -53,6 +55,7 @@ async fn create(installation: &Installation, region: &mut Region) -> Result<(), 
         record.bootstrap_stores = stores;
         record.must_require_backup = topology.backup.is_some() && !topology.is_development();
     })?;
+
     let result = send_bootstrap(installation, region).await;
     if let Err(failure) = &result
         && matches!(failure.exit_code(), ExitCode::Refused | ExitCode::Conflict)
@@ -97,6 +100,7 @@ async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<
         region: region.name.clone(),
         members: members.collect(),
     };
+
     // An interrupted bootstrap must be resumed on a node that has already joined the Raft group.
     let target = region
         .nodes
@@ -104,6 +108,7 @@ async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<
         .min_by_key(|(_, status)| status.members.is_empty());
     let target: Vec<Node> = target.map(|(node, _)| node.clone()).into_iter().collect();
     let admin = installation.connect(&region.name, &target, CALL_TIMEOUT)?;
+
     let goal = format!("the bootstrap of {}", region.name);
     let attempt = async || {
         let Err(failure) = admin.call_with(Repeat::Unsafe, request.clone()).await else {
@@ -166,6 +171,7 @@ pub(super) async fn pair(
         }
     }
     check_approvals(installation, regions).await?;
+
     for first in 0..regions.len() {
         for second in first + 1..regions.len() {
             let mut changed = false;
@@ -178,6 +184,7 @@ pub(super) async fn pair(
                     record.peers.insert(name, incarnation);
                 })?;
             }
+
             let names = format!("{} and {}", regions[first].name, regions[second].name);
             if changed {
                 report.done(Step::Pair, &format!("paired {names}"))?;

@@ -81,6 +81,7 @@ impl Report {
                 Format::Json => output::print_text(&output::json_text(&value)),
             };
         };
+
         let config = installation.config.clone();
         value["KmsctlConfig"] = json!(config.display().to_string());
         let mut text: String = self
@@ -92,6 +93,7 @@ impl Report {
             "\nThe installation is ready. To check it, run:\n  export KMSCTL_CONFIG={}\n  kmsctl status\n",
             shell_word(&config)
         );
+
         let aws = AwsFiles::new(installation);
         if aws.credentials.exists() {
             let profile = aws.profile(installation.topology.home_region());
@@ -105,6 +107,7 @@ impl Report {
             value["AwsCredentials"] = json!(aws.credentials.display().to_string());
             value["AwsProfile"] = json!(profile);
         }
+
         output::print(self.format, &value, || text)
     }
 }

@@ -47,6 +47,7 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
     for node in &statuses {
         check_identity(installation, node)?;
     }
+
     let mut copies = Vec::new();
     for region in statuses.chunk_by(|a, b| a.0.region == b.0.region) {
         let Some((source, held)) = find_source(installation, region)? else {
@@ -71,6 +72,7 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
             }
         }
     }
+
     for (source, node) in copies {
         copy_seals(installation, source, node).await?;
         report.done(
@@ -107,12 +109,14 @@ fn find_source<'a>(
         .iter()
         .filter(|(_, status)| !stored_root_keys(status).is_empty())
         .collect();
+
     let members = region.iter().filter(|(_, status)| !status.incarnation.is_empty());
     if let Some(member) =
         members.max_by_key(|(_, status)| (!stored_root_keys(status).is_empty(), status.applied_index))
     {
         return Ok(Some(member).filter(|(_, status)| !stored_root_keys(status).is_empty()));
     }
+
     let existed = RegionRecord::read(&installation.out, name)
         .map_err(usage)?
         .incarnation
@@ -131,6 +135,7 @@ fn find_source<'a>(
             )?;
         }
     }
+
     for pair in holders.windows(2) {
         if let [(one, own), (other, theirs)] = pair
             && stored_root_keys(own).is_disjoint(&stored_root_keys(theirs))
@@ -190,6 +195,7 @@ pub(super) fn check_root_keys(installation: &Installation, region: &Region, repo
     let Some(current) = newest.and_then(|(_, status)| root_key(status)) else {
         return;
     };
+
     for (node, status) in region
         .nodes
         .iter()
@@ -202,6 +208,7 @@ pub(super) fn check_root_keys(installation: &Installation, region: &Region, repo
             ));
         }
     }
+
     let file = installation.out.join(name).join("root.key");
     let contents = std::fs::read(&file).map(Zeroizing::new).ok();
     let keys = contents.and_then(|contents| parse_root_key_file(&contents).ok());

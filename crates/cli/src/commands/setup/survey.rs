@@ -137,6 +137,7 @@ pub(super) async fn survey(installation: &Installation) -> Result<Vec<Region>, F
         Ok(statuses)
     });
     let statuses = statuses.await?;
+
     let mut regions = Vec::new();
     for nodes in statuses.chunk_by(|a, b| a.0.region == b.0.region) {
         let name = nodes[0].0.region.clone();
@@ -147,6 +148,7 @@ pub(super) async fn survey(installation: &Installation) -> Result<Vec<Region>, F
             record,
             live: None,
         };
+
         guards::check_nodes(installation, &region)?;
         if nodes.iter().any(|(_, status)| !status.incarnation.is_empty()) {
             region.live = Some(LiveRegion::read(installation, &region).await?);
@@ -179,6 +181,7 @@ pub(super) async fn query_nodes(
     }
     let mut results = queries.join_all().await;
     results.sort_by_key(|(index, _)| *index);
+
     let mut statuses = Vec::new();
     let mut unreachable = Vec::new();
     for (node, (_, result)) in nodes.iter().zip(results) {
@@ -196,6 +199,7 @@ pub(super) async fn query_nodes(
             }
         }
     }
+
     ready_if(unreachable.is_empty(), || unreachable.join("\n"))?;
     Ok(statuses)
 }

@@ -119,6 +119,7 @@ async fn observe_context(
             return observation;
         }
     };
+
     let queries = nodes.into_iter().map(|(endpoint, connection)| async move {
         let result = query_node(&connection)
             .await
@@ -126,6 +127,7 @@ async fn observe_context(
         (NodeObservation { endpoint, result }, connection)
     });
     let (nodes, connections): (Vec<_>, Vec<_>) = in_parallel(queries).await.into_iter().unzip();
+
     // Only the leader sends a heartbeat every second, so its view of the peers is the freshest.
     let responding = nodes.iter().zip(&connections).filter_map(|(node, connection)| {
         let status = node.result.as_ref().ok()?;
@@ -135,6 +137,7 @@ async fn observe_context(
     let best = responding
         .max_by_key(|(rank, _)| *rank)
         .map(|(_, connection)| connection);
+
     for node in &nodes {
         if let Err(NodeError::Denied(reason)) = &node.result
             && let Some(at_s) = expiry_in_error(reason)
@@ -143,6 +146,7 @@ async fn observe_context(
         }
     }
     observation.nodes = nodes;
+
     if let Some(connection) = best
         && observation.needs_legacy_responses()
     {

@@ -235,12 +235,14 @@ fn paragraph(group: &[&Problem], running: Option<&str>) -> String {
     let regions: Vec<&str> = group.iter().map(|problem| problem.region.as_str()).collect();
     let heading = format!("{severity} {}: {}", regions.join(", "), problem.code.code());
     let mut lines = vec![one_line(&heading)];
+
     let summaries = group.iter().map(|problem| &problem.summary);
     lines.extend(
         summaries
             .chain([&problem.effect, &problem.advice])
             .flat_map(|text| wrap(text)),
     );
+
     let is_running = |command: &String| running.is_some_and(|running| command.ends_with(running));
     if !problem.commands.iter().all(is_running) {
         lines.extend(wrap(&problem.commands_intro));

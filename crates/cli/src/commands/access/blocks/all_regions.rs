@@ -54,6 +54,7 @@ async fn in_all_regions<T: 'static>(
     let sites = peers_of(&known).filter(|peer| !peer.witness);
     let peers = sites.map(|peer| (peer.region.clone(), session.admin_of(&peer.region, TIMEOUT)));
     let regions = own.into_iter().chain(peers);
+
     let calls = regions.map(|(region, connection)| {
         let call = call.clone();
         let cluster = known.cluster.clone();
@@ -73,6 +74,7 @@ async fn in_all_regions<T: 'static>(
             (region, outcome)
         }
     });
+
     Ok(LocalSet::new().run_until(in_parallel(calls)).await)
 }
 
@@ -119,6 +121,7 @@ fn report<T>(
             Err(failure) => failed.push((region, failure)),
         }
     }
+
     if !approvals.is_empty() {
         if !confirmed.is_empty() {
             output::print_stderr(&format!("note: {result} in {}", confirmed.join(", ")));
@@ -128,6 +131,7 @@ fn report<T>(
     if confirmed.is_empty() && !failed.is_empty() {
         return Err(failed.swap_remove(0).1);
     }
+
     let unconfirmed: Vec<&String> = failed.iter().map(|(region, _)| region).collect();
     output::print(
         session.format(),
@@ -137,6 +141,7 @@ fn report<T>(
     if failed.is_empty() {
         return Ok(());
     }
+
     let lines = failed.iter().map(|(region, failure)| {
         let next = if shared_with.contains(region) {
             "Its stand-in partner sends it the block. Repeat the command later to confirm that."

@@ -36,6 +36,7 @@ impl Destination {
                 created: None,
             })
         };
+
         let Some(path) = path.filter(|path| !payload::is_standard(path)) else {
             return existing(Path::new("standard output"), standard_output());
         };
@@ -44,9 +45,11 @@ impl Destination {
         if is_folder_name || is_stream(path) {
             return existing(path, open_stream(path));
         }
+
         let name = path.with_added_extension("partial");
         require_absent(path)?;
         require_absent(&name)?;
+
         let mut partial = AtomicFile::with_extension(path, "partial").map_err(cannot_write(path))?;
         let file = partial.file().try_clone().map_err(cannot_write(path))?;
         partial.keep_unfinished(true);

@@ -84,6 +84,7 @@ fn read(
 ) -> io::Result<()> {
     let mut flush = |batch: &mut Batch| batch.entries.is_empty() || send(std::mem::take(batch));
     let mut batch = Batch::default();
+
     while lines.fill()? {
         while let Some(line) = lines.next_buffered() {
             let entry = match line {
@@ -92,6 +93,7 @@ fn read(
                 Ok(text) => Entry::parse(lines.number, &text, format),
                 Err(reason) => Entry::failed(lines.number, LineError::malformed(reason)),
             };
+
             let bytes = entry.bytes();
             let is_full = batch.entries.len() == BATCH_ITEMS_MAX || batch.bytes + bytes > BATCH_BYTES_MAX;
             if is_full {
@@ -104,6 +106,7 @@ fn read(
             batch.bytes += bytes;
             batch.position = lines.position;
         }
+
         // The writer of a pipe may wait for these results before it writes more.
         if is_stream {
             let wants_more = flush(&mut batch);
@@ -112,6 +115,7 @@ fn read(
             }
         }
     }
+
     // A run that was interrupted after its last result resumes at the line after the last.
     if from_line > lines.number + 1 {
         let length = count(lines.number, "line");

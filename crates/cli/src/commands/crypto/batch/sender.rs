@@ -60,6 +60,7 @@ impl Sender {
             entries.iter_mut().filter(|entry| entry.outcome.is_ok()).collect();
         let mut items_max = BATCH_ITEMS_MAX;
         let mut pause = FIRST_PAUSE;
+
         while !pending.is_empty() {
             let items: Vec<&Item> = pending.iter().take(items_max).map(|entry| &entry.item).collect();
             let outcomes = match self.call_any_node(&items).await {
@@ -75,6 +76,7 @@ impl Sender {
                 Err(failure) if is_unsupported(&failure) => return Err(Failure::NoBatches),
                 Err(failure) => return Err(failure),
             };
+
             let mut finished = 0;
             let mut cause = None;
             for outcome in outcomes {
@@ -88,12 +90,14 @@ impl Sender {
                     _ => finished += 1,
                 }
             }
+
             if finished > 0 {
                 self.stalled_since.set(None);
                 pause = FIRST_PAUSE;
             } else if !self.may_retry() {
                 return Ok(());
             }
+
             // Every throttled item is audited, so a retry sends little more than the service has accepted.
             items_max = RETRY_ITEMS_MIN.max(2 * finished);
             let needs_pause = cause.is_some();

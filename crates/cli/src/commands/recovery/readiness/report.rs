@@ -263,6 +263,7 @@ pub(super) fn text(report: &Value, config: Option<&Path>) -> String {
 fn finding_text(finding: &Value, config: Option<&Path>) -> String {
     let effect = string(finding, "Effect").replace('_', " ").to_uppercase();
     let mut lines = vec![format!("{effect}: {}", string(finding, "Summary"))];
+
     let rows = pages::rows(finding, "Affected");
     let (shown, hidden) = rows.split_at(rows.len().min(PRINTED_ROWS_MAX));
     if !shown.is_empty() {
@@ -271,6 +272,7 @@ fn finding_text(finding: &Value, config: Option<&Path>) -> String {
     if !hidden.is_empty() {
         lines.push(format!("`--output json` lists {} more.", hidden.len()));
     }
+
     lines.push(string(finding, "Advice").to_owned());
     let commands = pages::rows(finding, "Commands");
     if let Some(account) = finding["AccountId"].as_str()
@@ -278,6 +280,7 @@ fn finding_text(finding: &Value, config: Option<&Path>) -> String {
     {
         lines.push(format!("With a context of account {account}:"));
     }
+
     let config = config.map(|path| path.display().to_string());
     for command in commands {
         let mut words = vec!["kmsctl"];

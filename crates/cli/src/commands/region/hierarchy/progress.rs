@@ -78,6 +78,7 @@ impl Patience {
         let mut changed_at = Instant::now();
         let mut shown = String::new();
         let mut shown_at = Instant::now();
+
         loop {
             let status = nodes.call(RegionStatusRequest {}).await.ok();
             let status = status.filter(|status| status.not_serving_reason.is_none());
@@ -91,6 +92,7 @@ impl Patience {
                     work
                 }
             };
+
             if work != last {
                 last = work;
                 changed_at = Instant::now();
@@ -100,6 +102,7 @@ impl Patience {
                     "the rotation continues: {last}"
                 )));
             }
+
             if last != shown && shown_at.elapsed() >= REPORT_INTERVAL {
                 output::print_stderr(&format!("In progress: {last}"));
                 shown = last.clone();
@@ -138,6 +141,7 @@ fn waits_for(rotation: &RootKeyRotation) -> Vec<String> {
             "waiting for an operator to present the new secrets of: {seals}"
         ));
     }
+
     let mut by_reason: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
     for node in &rotation.waiting_for {
         by_reason
@@ -150,6 +154,7 @@ fn waits_for(rotation: &RootKeyRotation) -> Vec<String> {
         let reason = reason.unwrap_or("no report yet; start, unseal or remove a node that is down");
         format!("waiting for {nodes} {} to {task} ({reason})", ids.join(", "))
     }));
+
     if waits.is_empty() {
         waits.push("waiting for the leader".to_owned());
     }
@@ -171,6 +176,7 @@ fn describe_root_key(keys: &KeyHierarchy) -> Vec<String> {
         lines.push(format!("  The rotation from {old} to {new} is:"));
         lines.extend(waits_for(rotation).iter().map(|wait| format!("  - {wait}")));
     }
+
     let mut since = String::new();
     for key in &keys.former_root_keys {
         let until = time(key.replaced_at);
@@ -199,6 +205,7 @@ fn describe_wrapping_key(keys: &KeyHierarchy) -> Vec<String> {
         };
         lines.push(format!("  Key {} is retiring: {needs}.", key.id));
     }
+
     if let Some(days) = keys.wrapping_key_period_days {
         let next = time(keys.next_wrapping_key_rotation);
         lines.push(format!(
@@ -222,6 +229,7 @@ fn describe_destruction(keys: &KeyHierarchy) -> Vec<String> {
             time(before)
         ),
     };
+
     let mut lines = vec![state];
     if keys.destruction_needs_root_key_rotation {
         lines.push("  It is waiting for you to run: kmsctl region destroy-deleted-keys --resume".to_owned());
