@@ -4,15 +4,15 @@ use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
 use super::start::{StartedNode, load_tls, start};
 use super::{
-    NodeError, Readiness, key_usages, listeners, open_files, probes, prometheus, readiness, region_time,
-    sealed, shutdown, systemd,
+    NodeError, Readiness, Running, key_usages, listeners, open_files, probes, prometheus, readiness,
+    region_time, sealed, shutdown, systemd,
 };
 use kms_platform::config::Config;
 use kms_platform::tls::reload_periodically;
-use kms_tasks::leader::{
-    Leader, {self},
-};
+use kms_raft::EmittedEffect;
+use kms_tasks::leader::{self, Duties, Leader};
 use std::sync::Arc;
+use tokio::sync::mpsc;
 
 /// Runs a node until SIGTERM, SIGINT or a fatal error. Call [`kms_platform::memory::protect`] first.
 ///
@@ -41,24 +41,66 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
     };
     let StartedNode { running, effects } = start(config, tls, unsealed, readiness).await?;
     probed.get_or_init(|| Arc::downgrade(&running));
-    let (raft, replication, clock) = (&running.raft, &running.replication, &running.clock);
-    let (keyring, audit) = (&running.keyring, &running.audit);
+    follow_readiness(&running);
+    let last_uses = start_recording(&running);
+    let duties = start_region_tasks(&running, effects);
+
+    let listeners = listeners::listen(&running).await?;
+    prometheus::serve(recorder, &running.config, running.as_ref().into()).await?;
+    tracing::info!(
+        cluster = %running.config.cluster,
+        region = %running.config.region,
+        node = running.config.node_id,
+        version = kms_version::VERSION,
+        commit = crate::version::commit(),
+        "the node has started"
+    );
+    tokio::spawn(systemd::report_status(running.readiness.clone()));
+
+    let outcome = tokio::select! {
+        () = signals.received() => Ok(()),
+        reason = running.raft.stopped() => Err(NodeError::Stopped(reason)),
+    };
+
+    systemd::report_stopping();
+    duties.stop();
+    shutdown::shut_down(&running, listeners, &last_uses).await;
+    outcome
+}
+
+/// Starts the tasks that decide whether the node may serve.
+fn follow_readiness(running: &Running) {
     tokio::spawn(readiness::follow(
-        raft.clone(),
-        replication.clone(),
-        Arc::clone(keyring),
-        Arc::clone(audit),
+        running.raft.clone(),
+        running.replication.clone(),
+        Arc::clone(&running.keyring),
+        Arc::clone(&running.audit),
         running.tls.clone(),
-        region_time::follow(raft.clone(), clock.clone()),
+        region_time::follow(running.raft.clone(), running.clock.clone()),
         running.readiness.clone(),
     ));
+}
+
+/// Starts the tasks that sign and archive the audit trail, and that record the uses of keys and identities.
+/// Returns the flusher, which the shutdown runs once more.
+fn start_recording(running: &Running) -> LastUseFlusher {
+    let Running {
+        raft,
+        replication,
+        clock,
+        audit,
+        ..
+    } = running;
+
     tokio::spawn(Arc::clone(audit).sign_periodically());
     tokio::spawn(Arc::clone(audit).archive_periodically(running.store_health.clone()));
+
     tokio::spawn(key_usages::flush_periodically(
         raft.clone(),
         clock.clone(),
         Arc::clone(&running.usage),
     ));
+
     let last_uses = LastUseFlusher {
         raft: raft.clone(),
         replication: replication.clone(),
@@ -66,9 +108,24 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         pending: Arc::clone(&running.pending_uses),
     };
     tokio::spawn(last_uses.clone().flush_periodically());
+    last_uses
+}
+
+/// Starts the tasks that maintain the region: backups, the effects of log entries, the leader's duties, the
+/// key hierarchy and the revocation lists.
+fn start_region_tasks(running: &Running, effects: mpsc::Receiver<EmittedEffect>) -> Duties {
+    let Running {
+        raft,
+        replication,
+        keyring,
+        clock,
+        ..
+    } = running;
+
     if let Some(backups) = running.backups.clone() {
         tokio::spawn(backups.run(running.store_health.clone()));
     }
+
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
     tokio::spawn(leader::apply_effects(
         effects,
@@ -82,25 +139,8 @@ pub async fn run(mut config: Config) -> Result<(), NodeError> {
         clock: clock.clone(),
     };
     let duties = leader.start();
+
     running.hierarchy().start();
     kms_tasks::revocation_lists::start(raft, replication, &running.tls, clock);
-    let listeners = listeners::listen(&running).await?;
-    prometheus::serve(recorder, &running.config, running.as_ref().into()).await?;
-    tracing::info!(
-        cluster = %running.config.cluster,
-        region = %running.config.region,
-        node = running.config.node_id,
-        version = kms_version::VERSION,
-        commit = crate::version::commit(),
-        "the node has started"
-    );
-    tokio::spawn(systemd::report_status(running.readiness.clone()));
-    let outcome = tokio::select! {
-        () = signals.received() => Ok(()),
-        reason = running.raft.stopped() => Err(NodeError::Stopped(reason)),
-    };
-    systemd::report_stopping();
-    duties.stop();
-    shutdown::shut_down(&running, listeners, &last_uses).await;
-    outcome
+    duties
 }

@@ -61,15 +61,7 @@ pub(super) async fn start(
     ));
     audit.record_unsealing(&calls, opened).await;
     let replication = start_replication(&config, &tls, &node, &keyring, (&clock, &audit));
-    let parts = Parts {
-        raft: node.clone(),
-        keyring: Arc::clone(&keyring),
-        clock: clock.clone(),
-    };
-    let key_stores = KeyStores::start(&config, parts).map_err(|problem| NodeError::Process {
-        what: "key stores",
-        source: std::io::Error::other(problem),
-    })?;
+    let key_stores = start_key_stores(&config, &node, &keyring, &clock)?;
     let creator = BackupCreator::new(&node, &keyring, seals.store(), &clock);
     let running = Running {
         key_stores,
@@ -198,6 +190,24 @@ fn start_replication(
         limits: replication_limits(config),
         witness: Some(Arc::<Audit>::clone(audit)),
         partners: config.stand_in_partners().cloned().collect(),
+    })
+}
+
+/// Starts the connections to HSMs and external key store proxies.
+fn start_key_stores(
+    config: &Config,
+    node: &Node,
+    keyring: &Arc<Keyring>,
+    clock: &Clock,
+) -> Result<Arc<KeyStores>, NodeError> {
+    let parts = Parts {
+        raft: node.clone(),
+        keyring: Arc::clone(keyring),
+        clock: clock.clone(),
+    };
+    KeyStores::start(config, parts).map_err(|problem| NodeError::Process {
+        what: "key stores",
+        source: std::io::Error::other(problem),
     })
 }
 
