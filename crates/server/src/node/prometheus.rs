@@ -1,30 +1,24 @@
 //! The Prometheus endpoint `/metrics`, served over plain HTTP. Gauges that mirror the node's
 //! state are set at each scrape.
 
-use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, Running, plain_http};
+mod gauges;
+
+use super::{ListenerTls, NodeError, Readiness, Running, plain_http};
 use axum::Router;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use kms_admin::{is_split_brain, kmip_problems};
-use kms_domain::model::multi_region::RecordId;
-use kms_domain::multi_region::describe;
-use kms_domain::vocabulary::Timestamp;
 use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::logging;
-use kms_raft::Role;
 use kms_service::audit::Audit;
 use kms_service::key_stores::KeyStores;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{fs, io};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -241,174 +235,14 @@ pub(super) async fn serve(
 async fn scrape(State(scrape): State<Scrape>) -> impl IntoResponse {
     let _turn = scrape.turn.lock().await;
     let page = tokio::task::block_in_place(|| {
-        read_gauges(&scrape.node);
-        let (view, now) = (scrape.node.raft.view(), scrape.node.clock.now());
-        read_outbox(&view.state, now);
-        gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
+        gauges::read_gauges(&scrape.node);
         counter!("kms_log_lines_lost_total").absolute(logging::lines_lost());
-        if let Err(error) = read_process() {
+        if let Err(error) = gauges::read_process() {
             tracing::warn!(%error, "cannot read the process metrics");
         }
         scrape.recorder.render()
     });
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], page)
-}
-
-fn read_gauges(node: &MetricSources) {
-    let status = node.raft.status();
-    let view = node.raft.view();
-    let serving = node.readiness.status() == ReadinessStatus::Serving;
-    gauge!("kms_serving").set(flag(serving));
-    let unchecked = node.replication.unchecked_partners(&node.raft.view().state);
-    gauge!("kms_partners_unchecked").set(number(unchecked.len() as u64));
-    let partners = node.replication.stand_in_partners(&node.raft.view().state);
-    let is_incomplete =
-        partners.values().any(|is_set_up| !is_set_up) || node.readiness.has_outdated_balancer();
-    gauge!("kms_stand_in_incomplete").set(flag(is_incomplete));
-    gauge!("kms_protection_incomplete").set(flag(
-        kms_admin::protection_problem(&node.config, &view.state).is_some(),
-    ));
-    gauge!("kms_migration_impaired").set(flag(node.key_stores.previous.problem(&view.state).is_some()));
-    gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
-    gauge!("kms_raft_stalled").set(flag(node.raft.log_stalls() != kms_raft::LogStalls::default()));
-    gauge!("kms_raft_term").set(number(status.term));
-    gauge!("kms_raft_leads").set(flag(status.role == Role::Leader && node.raft.has_quorum()));
-    gauge!("kms_raft_unreachable_members").set(number(node.raft.unreachable_members().len() as u64));
-    gauge!("kms_raft_leader_id").set(number(status.leader.unwrap_or(0)));
-    gauge!("kms_raft_last_log_index").set(number(status.last_log_index.unwrap_or(0)));
-    gauge!("kms_raft_committed_index").set(number(status.committed_index.unwrap_or(0)));
-    gauge!("kms_raft_applied_index").set(number(view.applied_index().unwrap_or(0)));
-    gauge!("kms_raft_snapshot_index").set(number(status.snapshot_index.unwrap_or(0)));
-    gauge!("kms_raft_purged_index").set(number(status.purged_index.unwrap_or(0)));
-    gauge!("kms_raft_members").set(number(status.members.len() as u64));
-    gauge!("kms_snapshot_bytes").set(number(status.snapshot_bytes));
-    gauge!("kms_keys").set(number(view.state.key_count() as u64));
-    for (kind, rows, rows_max) in view.state.identity_rows() {
-        gauge!("kms_identity_rows_used_ratio", "kind" => kind)
-            .set(number(rows as u64) / number(rows_max as u64));
-    }
-    gauge!("kms_keys_without_primary").set(number(view.state.orphans().count() as u64));
-    gauge!("kms_undone_changes").set(number(view.state.rolled_back_changes().count() as u64));
-    gauge!("kms_outbox_rows").set(number(view.state.outbox_len() as u64));
-    let resolution = view.state.newest_resolution();
-    gauge!("kms_council_resolution").set(number(resolution.map_or(0, |newest| newest.number)));
-    gauge!("kms_newest_feature_level").set(node.raft.feature_level());
-    gauge!("kms_backup_covered_index").set(number(view.state.covered_index()));
-    gauge!("kms_backup_required").set(flag(view.state.is_backup_required()));
-    gauge!("kms_backup_waiting_materials").set(number(view.state.waiting_material_count() as u64));
-    if let Some(every_h) = node.backup_every_h {
-        gauge!("kms_backup_interval_seconds").set(f64::from(every_h) * 3_600.0);
-    }
-    let peers = || view.state.peers().map(|peer| &peer.name);
-    let lost = peers().filter(|peer| view.state.is_member(peer) && view.state.is_lost(peer));
-    let split = peers().filter(|peer| {
-        let heartbeat = node.replication.heartbeat(peer);
-        heartbeat.is_some_and(|heartbeat| is_split_brain(&view.state, peer, &heartbeat))
-    });
-    gauge!("kms_peer_regions").set(number(peers().count() as u64));
-    gauge!("kms_lost_regions").set(number(lost.count() as u64));
-    gauge!("kms_split_brain_peers").set(number(split.count() as u64));
-    gauge!("kms_uptime_seconds").set(node.started_at.elapsed().as_secs_f64());
-    if view.state.log_time().0 > 0 {
-        let offset_ms = number(view.state.log_time().0) - number(node.clock.now().0);
-        gauge!("kms_log_time_offset_seconds").set(offset_ms / 1_000.0);
-    }
-    if let Some(offset_ms) = node.clock.offset_ms() {
-        let size = number(offset_ms.unsigned_abs()) / 1_000.0;
-        gauge!("kms_clock_offset_seconds").set(if offset_ms < 0 { -size } else { size });
-    }
-    for tls in node.tls.all() {
-        let expires_at = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
-        gauge!("kms_certificate_expires_timestamp_seconds", "listener" => tls.name())
-            .set(expires_at.as_secs_f64());
-        gauge!("kms_revoked_serial_numbers", "listener" => tls.name()).set(number(
-            tls.revoked()
-                .iter()
-                .map(|revoked| revoked.count as u64)
-                .sum::<u64>(),
-        ));
-        if let Some(end) = tls.ca_expires_at() {
-            gauge!("kms_ca_expires_timestamp_seconds", "listener" => tls.name())
-                .set(end.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
-        }
-    }
-    gauge!("kms_region_fenced").set(flag(view.state.region().is_some_and(|region| region.fenced)));
-    let trail = node.audit.status();
-    gauge!("kms_audit_refuses_calls").set(flag(trail.problem.is_some()));
-    counter!("kms_audit_removed_early_total").absolute(trail.removed_early);
-    counter!("kms_audit_files_damaged_total").absolute(trail.files_damaged);
-    gauge!("kms_audit_bytes").set(number(trail.bytes));
-    if let Some(archive) = node.audit.archive_status() {
-        gauge!("kms_audit_archive_backlog_records").set(number(archive.backlog_records));
-        gauge!("kms_audit_archive_lag_seconds").set(number(archive.lag_s));
-        counter!("kms_audit_archive_lost_records_total").absolute(archive.lost_records);
-    }
-    let disk = node.audit.space();
-    gauge!("kms_audit_kept_aside_bytes").set(number(disk.kept_aside_bytes));
-    if let Some(free_bytes) = disk.free_bytes {
-        gauge!("kms_audit_free_bytes").set(number(free_bytes));
-    }
-    gauge!("kms_audit_oldest_timestamp_seconds").set(number(trail.oldest_ms.unwrap_or(0)) / 1_000.0);
-    let disk = node.disk.space();
-    gauge!("kms_disk_latency_seconds").set(node.raft.disk_latency().as_secs_f64());
-    gauge!("kms_disk_changes_refused").set(flag(disk.refuses_changes));
-    gauge!("kms_disk_kept_aside_bytes").set(number(disk.kept_aside_bytes));
-    if let Some(free_bytes) = disk.free_bytes {
-        gauge!("kms_disk_free_bytes").set(number(free_bytes));
-    }
-}
-
-/// Sets the replication gauges. This scans the whole outbox, which grows large while a peer region is down.
-fn read_outbox(state: &kms_domain::State, now: Timestamp) {
-    let (mut lag_ms, mut excluded, mut blocked) = (0, 0, BTreeSet::new());
-    for row in state.peers().flat_map(|peer| state.outbox_of(&peer.name, None)) {
-        lag_ms = now.since_ms(row.since).max(lag_ms);
-        let RecordId::Key(name) = &row.record else {
-            continue;
-        };
-        let Some(key) = state.key(name) else { continue };
-        let replica = key
-            .multi_region
-            .as_ref()
-            .and_then(|copy| copy.replicas.get(&row.peer));
-        excluded += u64::from(replica.is_some_and(|replica| replica.excluded));
-        let rotating = key.rotation.pending.as_ref().and_then(|_| describe(state, name));
-        if rotating.is_some_and(|key| key.rotation_blocked_by.contains(&row.peer)) {
-            blocked.insert(name);
-        }
-    }
-    gauge!("kms_replication_lag_seconds").set(number(lag_ms) / 1_000.0);
-    gauge!("kms_replicas_excluded").set(number(excluded));
-    gauge!("kms_rotations_blocked").set(number(blocked.len() as u64));
-}
-
-/// Sets the process metrics, under their standard Prometheus names.
-fn read_process() -> io::Result<()> {
-    let status = fs::read_to_string("/proc/self/status")?;
-    let field = |name: &str| {
-        let rest = status.lines().find_map(|line| line.strip_prefix(name))?;
-        rest.split_whitespace().next()?.parse::<f64>().ok()
-    };
-    let memory = |name: &str| field(name).unwrap_or_default() * 1024.0;
-    gauge!("process_resident_memory_bytes").set(memory("VmRSS:"));
-    gauge!("process_virtual_memory_bytes").set(memory("VmSize:"));
-    gauge!("process_threads").set(field("Threads:").unwrap_or_default());
-    gauge!("process_open_fds").set(number(fs::read_dir("/proc/self/fd")?.count() as u64));
-    gauge!("process_max_fds").set(number(getrlimit(Resource::RLIMIT_NOFILE)?.0));
-    let used = getrusage(UsageWho::RUSAGE_SELF)?;
-    let seconds = (used.user_time() + used.system_time()).tv_sec();
-    counter!("process_cpu_seconds_total").absolute(seconds.try_into().unwrap_or_default());
-    Ok(())
-}
-
-const fn flag(set: bool) -> f64 {
-    if set { 1.0 } else { 0.0 }
-}
-
-/// Converts to Prometheus's only number type. Values up to 2^53 stay exact.
-#[allow(clippy::cast_precision_loss)]
-const fn number(value: u64) -> f64 {
-    value as f64
 }
 
 #[cfg(test)]
