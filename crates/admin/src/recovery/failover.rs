@@ -1,6 +1,8 @@
 //! Failover: declares regions lost, so that the others take over their primary roles. Also readmits a
 //! restored region, settles a split brain, and reports the progress.
 
+mod plan;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,17 +12,16 @@ use crate::call::AdminCall;
 use crate::convert::time;
 use crate::council::{VOTING_TIMEOUT, council_error, current_members, member, own_name, refuse, region_name};
 use kms_domain::council::validate_motion;
-use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, READMISSION_LEVEL};
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::model::identity::{Account, AccountStatus};
 use kms_domain::model::key::KeyName;
-use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_replication::{CouncilError, FailoverPreview};
 use kms_text::count;
+use plan::FailoverPlan;
 use tokio::time::Instant;
 
 /// A region counts as reachable if it answered a heartbeat within this time and none has failed since. This
@@ -46,17 +47,18 @@ impl AdminCall {
         let named = request.lost.iter().map(|region| region_name(region));
         let named: BTreeSet<RegionName> = named.collect::<Result<_, _>>()?;
         let first = request.successor.as_deref().map(region_name).transpose()?;
+
         let view = self.view_after_first_heartbeats().await?;
         let state = &view.state;
         let planned = self.plan(state, &request, &named, first.as_ref());
-        let FailoverPlan { lost, order } = planned.map_err(council_error)?;
+        let plan = planned.map_err(council_error)?;
         let mut resolution = state.newest_resolution().map_or(0, |newest| newest.number);
-        let glass = self.evaluate_break_glass(state, &lost_regions(&lost), request.break_glass.as_deref());
+
+        let subject = lost_regions(&plan.lost);
+        let glass = self.evaluate_break_glass(state, &subject, request.break_glass.as_deref());
         let glass = glass.map_err(council_error)?;
-        if let Some(motion) = self
-            .motion(state, &request, &lost, &order, resolution)
-            .map_err(council_error)?
-        {
+        let motion = self.motion(state, &request, &plan, resolution);
+        if let Some(motion) = motion.map_err(council_error)? {
             validate_motion(state, &glass.preview(motion))?;
         }
         if let BreakGlass::Approval(approval) = &glass
@@ -68,14 +70,8 @@ impl AdminCall {
                 ..Default::default()
             });
         }
-        let deadline = Instant::now() + VOTING_TIMEOUT;
-        let outlook = self.replication.preview_failover(&lost, deadline).await;
-        let outlook = outlook.map_err(council_error)?;
-        if let Some(silent) = outlook.silent.first() {
-            return Err(council_error(CouncilError::Refused(format!(
-                "{silent} is unreachable: wait for it, or declare it lost too"
-            ))));
-        }
+
+        let outlook = self.preview_with_all_survivors(&plan.lost).await?;
         let is_done = named.iter().all(|region| state.is_lost(region)) && outlook.copies.is_empty();
         if is_done && !request.readmits && matches!(glass, BreakGlass::NotRequested) {
             return Err(council_error(CouncilError::Refused(format!(
@@ -85,25 +81,56 @@ impl AdminCall {
                 names(&named)
             ))));
         }
+
         if !request.dry_run {
-            let decided = self.replication.resolve(
-                |state| {
-                    let motion = self.motion(state, &request, &lost, &order, resolution)?;
-                    Ok(motion.map(|motion| glass.sign(motion)))
-                },
-                Instant::now() + VOTING_TIMEOUT,
-            );
-            decided.await.map_err(council_error)?;
-            self.replication.broadcast_newest_resolution().await;
+            self.pass_resolution(&request, &plan, &glass, resolution).await?;
             resolution = self.await_failover().await?;
         }
-        let up = order.len() - lost.len();
+
         Ok(build_response(
             &outlook,
-            &order[..up],
+            plan.survivors(),
             resolution,
             request.list_keys,
         ))
+    }
+
+    /// Asks the surviving regions which keys they could take over. Fails unless all of them respond.
+    async fn preview_with_all_survivors(
+        &self,
+        lost: &[RegionName],
+    ) -> Result<FailoverPreview, OperationError> {
+        let deadline = Instant::now() + VOTING_TIMEOUT;
+        let outlook = self.replication.preview_failover(lost, deadline).await;
+        let outlook = outlook.map_err(council_error)?;
+        if let Some(silent) = outlook.silent.first() {
+            return Err(council_error(CouncilError::Refused(format!(
+                "{silent} is unreachable: wait for it, or declare it lost too"
+            ))));
+        }
+        Ok(outlook)
+    }
+
+    /// Has the council vote on the plan, and sends the resolution to the other regions. `seen` is the newest
+    /// resolution at the time of planning.
+    async fn pass_resolution(
+        &self,
+        request: &v1::PromoteAfterLossRequest,
+        plan: &FailoverPlan,
+        glass: &BreakGlass,
+        seen: u64,
+    ) -> Result<(), OperationError> {
+        let decided = self.replication.resolve(
+            |state| {
+                let motion = self.motion(state, request, plan, seen)?;
+                Ok(motion.map(|motion| glass.sign(motion)))
+            },
+            Instant::now() + VOTING_TIMEOUT,
+        );
+        decided.await.map_err(council_error)?;
+
+        self.replication.broadcast_newest_resolution().await;
+        Ok(())
     }
 
     pub(crate) fn is_reachable(&self, region: &RegionName) -> bool {
@@ -166,155 +193,26 @@ impl AdminCall {
         ))))
     }
 
-    /// Validates the request, and computes the lost regions and the order of their successors.
-    fn plan(
-        &self,
-        state: &State,
-        request: &v1::PromoteAfterLossRequest,
-        named: &BTreeSet<RegionName>,
-        first: Option<&RegionName>,
-    ) -> Result<FailoverPlan, CouncilError> {
-        let level = state.region().map_or(0, |region| region.feature_level);
-        if level < LOSS_LEVEL {
-            return refuse(format!(
-                "failover needs feature level {LOSS_LEVEL}, but the region is at level {level}: run \
-                 `kmsctl region raise-feature-level`"
-            ));
-        }
-        let members = members_after(state, request)?;
-        let own = own_name(state)?;
-        if let Err(error) = state.check_not_witness(own) {
-            return refuse(error.to_string());
-        }
-        if state.fence_reason() == Some(FenceReason::NewIncarnation) {
-            return refuse(format!(
-                "{own} is fenced and cannot vote: {}",
-                FenceReason::NewIncarnation
-            ));
-        }
-        if request.readmits && named.len() != 1 {
-            return refuse("readmit one region at a time".into());
-        }
-        if request.readmits && level < READMISSION_LEVEL {
-            return refuse(format!(
-                "readmitting a region needs feature level {READMISSION_LEVEL}, but this region is at level \
-                 {level}: run `kmsctl region raise-feature-level`"
-            ));
-        }
-        if named.is_empty() {
-            return refuse("specify at least one lost region".into());
-        }
-        if let Some(non_member) = named
-            .iter()
-            .find(|region| members.iter().all(|m| m.region != **region))
-        {
-            return refuse(format!("{non_member} is not a member of the council"));
-        }
-        if request.readmits && members == state.council() && !request.although_it_answers {
-            return refuse(format!(
-                "the paired incarnation of {} is already a council member, and readmitting it would take \
-                 away its primary roles and accounts: if it was restored, pair it again first; if it is \
-                 still fenced, pass --again",
-                names(named)
-            ));
-        }
-        if named.contains(own) {
-            return refuse(format!(
-                "{own} cannot declare itself lost or readmit itself: run the command in another region"
-            ));
-        }
-        let newest = state.newest_resolution().map_or(0, |newest| newest.number);
-        if request.expected_resolution.is_some_and(|seen| seen != newest) {
-            return refuse(format!(
-                "resolution {newest} has passed since the plan was shown: run the command again"
-            ));
-        }
-        if let Some(region) = named.iter().find(|region| self.is_reachable(region))
-            && !request.although_it_answers
-            && !request.readmits
-        {
-            return refuse(format!(
-                "{region} is reachable: move its keys with `kmsctl promote`, or pass --although-it-answers"
-            ));
-        }
-        // A resolution lists all lost regions, including those that were lost earlier and have not returned.
-        let already_lost = members.iter().map(|member| &member.region);
-        let already_lost = already_lost.filter(|region| state.is_lost(region));
-        let mut lost: BTreeSet<&RegionName> = already_lost.chain(named).collect();
-        let up = members.len() - lost.len();
-        let is_majority = up * 2 > members.len();
-        if !is_majority && request.break_glass.is_none() {
-            return refuse(format!(
-                "only {up} of {} regions would be left, which is not a majority: wait until another region \
-                 is reachable, or see --break-glass",
-                members.len()
-            ));
-        }
-        if request.break_glass.is_some() {
-            let others = members.iter().map(|member| &member.region);
-            let others = others.filter(|region| *region != own);
-            let answering = others
-                .clone()
-                .filter(|region| !lost.contains(region) && self.is_reachable(region));
-            // A majority does not rule out break-glass during a split brain: only a break-glass resolution
-            // overrides conflicting resolutions.
-            let unsettled = self.unsettled(state);
-            let is_settled = !named.iter().any(|region| unsettled.contains(&region.to_string()));
-            if (answering.count() + 1) * 2 > members.len() && is_settled {
-                return refuse("a majority of regions is reachable: omit --break-glass".into());
-            }
-            lost.extend(others);
-        }
-        let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
-        order.sort_by_key(|region| {
-            (
-                lost.contains(region),
-                Some(region) != first,
-                state.is_witness(region),
-                region.clone(),
-            )
-        });
-        if let Some(first) = first.filter(|first| order.first() != Some(first)) {
-            return refuse(format!(
-                "{first} cannot be the successor: it is lost, or is not a member of the council"
-            ));
-        }
-        let level_of = |region: &RegionName| match region == own {
-            true => Some(level),
-            false => self.replication.feature_level(region),
-        };
-        let up = order
-            .iter()
-            .filter(|region| !lost.contains(region) && !state.is_witness(region));
-        check_successor(up.map(|region| (region, level_of(region))))?;
-        Ok(FailoverPlan {
-            lost: lost.into_iter().cloned().collect(),
-            order,
-        })
-    }
-
     /// Builds the motion, provided that `seen` is still the newest resolution. Returns `None` if a newer
     /// resolution has already decided the same, and fails if it decided something else.
     fn motion(
         &self,
         state: &State,
         request: &v1::PromoteAfterLossRequest,
-        lost: &[RegionName],
-        order: &[RegionName],
+        plan: &FailoverPlan,
         seen: u64,
     ) -> Result<Option<Motion>, CouncilError> {
         let newest = state.newest_resolution();
         if let Some(newest) = newest.filter(|newest| newest.number > seen) {
             // Compare the members too: a resolution that declares the region lost but keeps its old
             // incarnation in the council has not readmitted it.
-            return match newest.motion.lost == lost && newest.motion.members == members_after(state, request)?
-            {
-                true => Ok(None),
-                false => refuse(format!(
-                    "resolution {} has passed in the meantime: run the command again",
-                    newest.number
-                )),
-            };
+            if newest.motion.lost == plan.lost && newest.motion.members == members_after(state, request)? {
+                return Ok(None);
+            }
+            return refuse(format!(
+                "resolution {} has passed in the meantime: run the command again",
+                newest.number
+            ));
         }
         Ok(Some(Motion {
             previous: newest.map_or([0; 32], |newest| newest.digest),
@@ -322,8 +220,8 @@ impl AdminCall {
             reason: request.reason.clone(),
             operator: self.operator().to_owned(),
             time: self.clock.now(),
-            lost: lost.to_vec(),
-            order: order.to_vec(),
+            lost: plan.lost.clone(),
+            order: plan.order.clone(),
             consents: Vec::new(),
             second_operator: None,
             founders: Vec::new(),
@@ -458,12 +356,6 @@ fn lost_regions(lost: &[RegionName]) -> String {
     names.join(",")
 }
 
-/// The lost regions, and the order in which regions take over their primary roles.
-struct FailoverPlan {
-    lost: Vec<RegionName>,
-    order: Vec<RegionName>,
-}
-
 /// Builds the response, which predicts the region that takes over each key when successors are tried in
 /// `order`.
 fn build_response(
@@ -506,49 +398,4 @@ fn build_response(
 fn names(regions: &BTreeSet<RegionName>) -> String {
     let names: Vec<&str> = regions.iter().map(RegionName::as_str).collect();
     names.join(", ")
-}
-
-/// Rejects a first successor that may lack IAM support while a later one has it. Without users and policies,
-/// it would treat every access key as an administrator's. `up` lists the surviving regions in successor
-/// order, each with its feature level if known.
-fn check_successor<'a>(
-    mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>,
-) -> Result<(), CouncilError> {
-    let Some((successor, level)) = up.next().filter(|(_, level)| *level < Some(IAM_LEVEL)) else {
-        return Ok(());
-    };
-    match (level, up.find(|(_, level)| *level >= Some(IAM_LEVEL))) {
-        (_, None) => Ok(()),
-        (None, Some((newer, _))) => refuse(format!(
-            "{successor} has not responded to this node yet: try again in 10 s, declare it lost too, or pass \
-             --to {newer}"
-        )),
-        (Some(_), Some((newer, _))) => refuse(format!(
-            "{successor} is below feature level {IAM_LEVEL}, so it lacks the users and policies of the \
-             accounts that it would take over: pass --to {newer}"
-        )),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn successor_without_iam_is_rejected_if_another_has_it() {
-        let regions: [RegionName; 2] = ["eu-west-1", "us-east-1"].map(|name| name.parse().unwrap());
-        let (old, new) = (Some(IAM_LEVEL - 1), Some(IAM_LEVEL));
-        for (levels, inherits) in [
-            ([new, old], true),
-            ([old, old], true),
-            ([old, new], false),
-            ([None, new], false),
-        ] {
-            assert_eq!(
-                check_successor(regions.iter().zip(levels)).is_ok(),
-                inherits,
-                "{levels:?}"
-            );
-        }
-    }
 }
