@@ -72,8 +72,8 @@ impl<Q> Rule<Q> {
         request: &Q,
         headers: &HeaderMap,
     ) -> Result<Option<String>, Box<Refusal>> {
-        let refuse = |error: OperationError| Box::new(Refusal::from(error));
         check_role(self.name, self.role, caller).map_err(refuse)?;
+
         let view = node.raft.view();
         let subject = match self.subject {
             Some(describe) if node.config.admin.approvals => {
@@ -84,18 +84,33 @@ impl<Q> Rule<Q> {
         let Some(subject) = subject else {
             return Ok(None);
         };
-        let tokens = approval::Tokens::new(&node.keyring, &view.state, subject).map_err(refuse)?;
-        match tokens.find_approver(&caller.name, headers, node.clock.now()) {
-            Ok(approver) => Ok(Some(approver)),
-            Err(problem) => Err(Box::new(Refusal {
-                error: denied(format!(
-                    "{} needs the approval of a second operator{problem}",
-                    node.config.region
-                )),
-                request_code: Some(tokens.request_code(&caller.name)),
-            })),
-        }
+        find_approver(node, &view.state, caller, subject, headers).map(Some)
     }
+}
+
+/// Returns the second operator whose approval of `subject` is in `headers`.
+fn find_approver(
+    node: &AdminParts,
+    state: &State,
+    caller: &Operator,
+    subject: String,
+    headers: &HeaderMap,
+) -> Result<String, Box<Refusal>> {
+    let tokens = approval::Tokens::new(&node.keyring, state, subject).map_err(refuse)?;
+    match tokens.find_approver(&caller.name, headers, node.clock.now()) {
+        Ok(approver) => Ok(approver),
+        Err(problem) => Err(Box::new(Refusal {
+            error: denied(format!(
+                "{} needs the approval of a second operator{problem}",
+                node.config.region
+            )),
+            request_code: Some(tokens.request_code(&caller.name)),
+        })),
+    }
+}
+
+fn refuse(error: OperationError) -> Box<Refusal> {
+    Box::new(error.into())
 }
 
 /// Returns the name of `call` and the error for `caller`, if the caller's role does not allow that call.

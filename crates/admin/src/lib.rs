@@ -21,6 +21,7 @@ mod convert;
 mod council;
 mod create_backup;
 mod describe_replication;
+mod dispatch;
 mod identities;
 mod key_hierarchy;
 mod key_overrides;
@@ -48,8 +49,9 @@ pub use protection::protection_problem;
 pub use region_status::is_split_brain;
 pub use revocation_lists::{install_revocation_lists, revoked_certificates};
 
-use access::{AuditedRequest, Rule, rules};
+use access::{Rule, rules};
 use call::{AdminCall, OperatorCall};
+use dispatch::{Dispatch, TypedRequest};
 use http::{HeaderMap, Request, Response};
 use kms_authz::{Caller, Context};
 use kms_domain::KmsError;
@@ -66,7 +68,6 @@ use kms_platform::readiness::Readiness;
 use kms_platform::tls::ListenerTls;
 use kms_proto::admin::v1;
 use kms_service::audit::{Audit, AuditPayload, Unaudited};
-use kms_service::call::request_id;
 use kms_service::key_stores::KeyStores;
 use kms_service::secret_fields::{SecretFields, ZeroizingResponse};
 use kms_service::{Call, CallAction, RequestId, Service};
@@ -145,12 +146,13 @@ impl AdminService {
         }
     }
 
-    /// Authorizes, audits and runs one call, and logs the operator and the outcome.
+    /// Decodes one call, and passes it to [`Dispatch::run`]. This function is compiled once for each type of
+    /// request, so it does nothing else.
     fn run<Q, R, F>(
         &self,
         rule: Rule<Q>,
         (operator, request): (&Peer<Operator>, Request<RequestBody>),
-        handler: impl FnOnce(AdminCall, Q) -> F + Send + 'static,
+        handler: fn(AdminCall, Q) -> F,
         respond: fn(R) -> Result<Response<Body>, Status>,
     ) -> PendingResponse
     where
@@ -158,44 +160,16 @@ impl AdminService {
         R: AuditPayload + Send + 'static,
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
-        let service = Arc::clone(&self.service);
-        let parts = Arc::clone(&self.parts);
-        let operator = operator.clone();
-        let name = rule.name;
-        let run = move |headers: HeaderMap, mut request: Result<Q, OperationError>| async move {
-            let fetched = match rule.awaits_revocations() {
-                true => revocation_lists::await_first_fetch(&parts.tls).await,
-                false => Ok(()),
-            };
-            let request_id = request_id(&headers, &mut request);
-            let call = parts.call(name, &operator, request_id, &headers);
-            // The intent record names the approver, so the check comes first. Its refusal is audited below.
-            let checked = match (&request, &fetched) {
-                (Ok(request), Ok(())) => rule.check(&parts, &operator.identity, request, &headers),
-                (Err(error), _) | (_, Err(error)) => Err(Box::new(error.clone().into())),
-            };
-            let request_code = checked
-                .as_ref()
-                .err()
-                .and_then(|refusal| refusal.request_code.clone());
-            let approved_by = checked.as_ref().ok().cloned().flatten();
-            let request = request.map(|request| AuditedRequest { approved_by, request });
-            let shared = Arc::clone(&service);
-            let execute = move |call, audited: AuditedRequest<Q>| async move {
-                let mut request = audited.request;
-                if let Err(refusal) = checked {
-                    request.zeroize_secrets();
-                    return Err(refusal.error);
-                }
-                let node = AdminCall::begin(parts, shared, call)?;
-                handler(node, request).await
-            };
-            let result = match call {
-                Ok(call) => service.handle(call, request, execute).await,
-                Err(error) => Err(error),
-            };
-            log_outcome(name, &operator.identity, result.as_ref().err());
-            respond(result.map_err(|error| error_status(&error, request_code))?)
+        let dispatch = Dispatch {
+            service: Arc::clone(&self.service),
+            parts: Arc::clone(&self.parts),
+            operator: operator.clone(),
+            name: rule.name,
+            awaits_revocations: rule.awaits_revocations(),
+        };
+        let run = move |headers, request: Result<Q, OperationError>| {
+            let request = request.map(|request| TypedRequest::boxed(rule, request, handler, respond));
+            dispatch.run(headers, request)
         };
         grpc::in_own_task(grpc::with_message(request, run))
     }
