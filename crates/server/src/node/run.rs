@@ -7,6 +7,7 @@ use super::{
     NodeError, Readiness, Running, key_usages, listeners, open_files, probes, prometheus, readiness,
     region_time, sealed, shutdown, systemd,
 };
+use futures_util::future::LocalBoxFuture;
 use kms_platform::config::Config;
 use kms_platform::tls::reload_periodically;
 use kms_raft::EmittedEffect;
@@ -18,7 +19,12 @@ use tokio::sync::mpsc;
 ///
 /// # Errors
 /// Returns the reason why the node did not start or had to stop.
-pub async fn run(mut config: Config) -> Result<(), NodeError> {
+pub fn run(config: Config) -> LocalBoxFuture<'static, Result<(), NodeError>> {
+    // The code of an unboxed future would be generated in the crate that polls it.
+    Box::pin(run_until_stopped(config))
+}
+
+async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     let recorder = prometheus::install()?;
     config.limits.connections_max = open_files::connections_allowed(&config);
     let mut signals = StopSignals::subscribe()?;

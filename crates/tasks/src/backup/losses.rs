@@ -4,6 +4,7 @@ use super::contents::{Origin, read_beside};
 use super::replay::{materials_added, replay};
 use super::store::timestamp;
 use super::{BackupStore, Contents, ContentsError, History, Relation, StoreError};
+use futures_util::future::LocalBoxFuture;
 use jiff::Timestamp;
 use kms_domain::State;
 use kms_domain::vocabulary::{KeyArn, MaterialId};
@@ -100,7 +101,16 @@ pub struct Comparison {
 ///
 /// # Errors
 /// Fails if the store cannot be read.
-pub async fn compare_with_store(
+pub fn compare_with_store<'a>(
+    store: &'a BackupStore,
+    contents: &'a mut Contents,
+    replayed_to: Option<u64>,
+) -> LocalBoxFuture<'a, Result<Comparison, StoreError>> {
+    // Boxing keeps the caller's crate from generating the store's code again.
+    Box::pin(compare(store, contents, replayed_to))
+}
+
+async fn compare(
     store: &BackupStore,
     contents: &mut Contents,
     replayed_to: Option<u64>,

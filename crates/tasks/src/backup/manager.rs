@@ -1,10 +1,14 @@
 //! The state that a node's backup tasks and operators' requests share.
+//!
+//! The large entry points return boxed futures, because the code of an `async fn` is generated again in each
+//! crate that polls it.
 
 use super::contents::{carries, is_standalone};
 use super::coverage::Examined;
 use super::findings::{Cause, Findings, lock};
 use super::schedule::{self, POLL_INTERVAL};
 use super::{Backup, BackupCreator, BackupStore, StoreError, StoredBackup, archiver, inspection, rehearsal};
+use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use kms_domain::model::rows::Region;
 use kms_platform::config::Config;
@@ -148,15 +152,17 @@ impl Backups {
     }
 
     /// Creates backups when they are due, archives the log, checks both, and deletes old files.
-    pub async fn run(self: Arc<Self>, health: StoreHealth) {
-        tokio::join!(
-            Box::pin(schedule::run(&self, &health)),
-            Box::pin(archiver::run(&self, &health)),
-            Box::pin(inspection::run(&self, &health)),
-            Box::pin(rehearsal::run(&self)),
-            Box::pin(self.prune_segments_periodically()),
-            self.measure(),
-        );
+    pub fn run(self: Arc<Self>, health: StoreHealth) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::join!(
+                Box::pin(schedule::run(&self, &health)),
+                Box::pin(archiver::run(&self, &health)),
+                Box::pin(inspection::run(&self, &health)),
+                Box::pin(rehearsal::run(&self)),
+                Box::pin(self.prune_segments_periodically()),
+                self.measure(),
+            );
+        })
     }
 
     /// Updates the metrics without accessing the store, so that they keep growing while it hangs.
@@ -192,16 +198,18 @@ impl Backups {
     ///
     /// # Errors
     /// Fails if the store cannot be used, has newer changes, or is not the region's own.
-    pub async fn write_checked(&self) -> Result<StoredBackup, StoreError> {
-        self.examine().await?;
-        let written = self.write().await?;
-        match self.verified_base().await? {
-            Some(_) => Ok(written),
-            None => Err(StoreError::Other(format!(
-                "{} was written, but cannot be read back",
-                written.location
-            ))),
-        }
+    pub fn write_checked(&self) -> BoxFuture<'_, Result<StoredBackup, StoreError>> {
+        Box::pin(async move {
+            self.examine().await?;
+            let written = self.write().await?;
+            match self.verified_base().await? {
+                Some(_) => Ok(written),
+                None => Err(StoreError::Other(format!(
+                    "{} was written, but cannot be read back",
+                    written.location
+                ))),
+            }
+        })
     }
 
     /// Returns the backup from which a restore would start, after reading all of it.
@@ -236,15 +244,17 @@ impl Backups {
     ///
     /// # Errors
     /// Fails if the store cannot be used, has newer changes, or is not the region's own.
-    pub async fn usable_seals(&self, seals: &[Seal]) -> Result<Vec<Seal>, StoreError> {
-        self.requested.notify_one();
-        let Some(Backup { head, .. }) = self.verified_base().await? else {
-            return Ok(Vec::new());
-        };
-        let opens = |seal: &&Seal| {
-            carries(&head, seal) || (is_standalone(seal) && head.root_key_id() == Some(seal.root_key))
-        };
-        Ok(seals.iter().filter(opens).cloned().collect())
+    pub fn usable_seals<'a>(&'a self, seals: &'a [Seal]) -> BoxFuture<'a, Result<Vec<Seal>, StoreError>> {
+        Box::pin(async move {
+            self.requested.notify_one();
+            let Some(Backup { head, .. }) = self.verified_base().await? else {
+                return Ok(Vec::new());
+            };
+            let opens = |seal: &&Seal| {
+                carries(&head, seal) || (is_standalone(seal) && head.root_key_id() == Some(seal.root_key))
+            };
+            Ok(seals.iter().filter(opens).cloned().collect())
+        })
     }
 
     /// Deletes the backups that `keep` no longer retains, if this node has proved a later one.

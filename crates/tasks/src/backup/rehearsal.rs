@@ -89,7 +89,7 @@ async fn rehearse(store: &BackupStore, creator: &BackupCreator, base: &Backup) -
     // This store was just opened, so it has no cached headers and reads them all.
     store.catalog().await?.newest(creator.now())?;
     let mut contents = read_beside(store, base, &creator.keyring, &view.state).await?;
-    let replayed = Box::pin(replay(store, &mut contents, None)).await?;
+    let replayed = replay(store, &mut contents, None).await?;
 
     let signer = |state: &kms_domain::State| state.region().map(|region| region.signing_public);
     if signer(contents.state()) != signer(&view.state) || replayed.last_index < view.state.covered_index() {

@@ -3,6 +3,7 @@
 use super::contents::{Contents, ContentsError, Origin};
 use super::store::{BackupStore, SEGMENTS_PER_PAGE_MAX, Segment, timestamp};
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use kms_backup::{Damage, Head, Reader};
@@ -74,7 +75,16 @@ pub struct Replayed {
 ///
 /// # Errors
 /// [`ContentsError::BrokenLog`] if a segment before `until` is missing or damaged. It is never skipped.
-pub async fn replay(
+pub fn replay<'a>(
+    store: &'a BackupStore,
+    contents: &'a mut Contents,
+    until: Option<Until>,
+) -> LocalBoxFuture<'a, Result<Replayed, ContentsError>> {
+    // Boxing keeps the caller's crate from generating this code again.
+    Box::pin(replay_log(store, contents, until))
+}
+
+async fn replay_log(
     store: &BackupStore,
     contents: &mut Contents,
     until: Option<Until>,

@@ -60,10 +60,10 @@ impl ReplayOptions {
         let store = BackupStore::open(config)
             .context("cannot replay the archived log")?
             .with_patience(PATIENCE);
-        let replayed = Box::pin(backup::replay(&store, contents, self.until())).await?;
+        let replayed = backup::replay(&store, contents, self.until()).await?;
         // The operator agrees to discard whatever follows the chosen point.
         let replayed_to = self.until().map_or(replayed.last_index, |_| u64::MAX);
-        let comparison = Box::pin(backup::compare_with_store(&store, contents, Some(replayed_to))).await?;
+        let comparison = backup::compare_with_store(&store, contents, Some(replayed_to)).await?;
         Ok((describe(&replayed, self.until()), comparison))
     }
 }
@@ -122,7 +122,7 @@ pub(crate) async fn compare(config: &Config, contents: &mut Contents) -> anyhow:
         limit: COMPARISON_WAIT,
         ..PATIENCE
     });
-    let found = Box::pin(backup::compare_with_store(&store, contents, None)).await;
+    let found = backup::compare_with_store(&store, contents, None).await;
     if let Err(error) = &found {
         writeln!(
             io::stderr(),
