@@ -6,10 +6,11 @@ use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::convert::time;
 use crate::identities::Page;
 use candidate::{Candidate, Verdict};
-use kms_authz::{Context, PolicyChecker};
+use kms_authz::{Authorized, Context, PolicyChecker};
 use kms_domain::feature_level::ADOPTION_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::adoption::Adoption;
+use kms_domain::model::command::AdoptKey;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{KeyArn, RegionName};
 use kms_domain::{Command, KmsError, State};
@@ -85,18 +86,7 @@ impl AdminCall {
                 Ok(Verdict::AwaitsPrimary) => response.waiting_key_arns.push(key.arn.clone()),
                 Ok(Verdict::Adopt(command, warnings)) => {
                     if !request.dry_run {
-                        let wrapping_key = command
-                            .key
-                            .material
-                            .as_ref()
-                            .map(|material| material.wrapped.wrapping_key);
-                        self.step(|allowed| {
-                            let change = AuthorizedChange::new(allowed, Command::AdoptKey(command.clone()));
-                            Ok(wrapping_key
-                                .into_iter()
-                                .fold(change, AuthorizedChange::wrapped_under))
-                        })
-                        .await?;
+                        self.propose_adoption(&command).await?;
                         adopted.push(command.key.name);
                     }
                     response.warnings.extend(warnings.into_iter().map(remark));
@@ -110,6 +100,17 @@ impl AdminCall {
             self.service.await_backup(key, deadline).await;
         }
         Ok(response)
+    }
+
+    async fn propose_adoption(&self, command: &AdoptKey) -> Result<(), OperationError> {
+        let decide = |allowed: &Authorized| {
+            let change = AuthorizedChange::new(allowed, Command::AdoptKey(Box::new(command.clone())));
+            Ok(match &command.key.material {
+                Some(material) => change.wrapped_under(material.wrapped.wrapping_key),
+                None => change,
+            })
+        };
+        self.step(decide).await.map(drop)
     }
 
     fn check_can_adopt(&self, state: &State, request: &v1::AdoptKeysRequest) -> Result<(), OperationError> {

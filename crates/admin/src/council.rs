@@ -93,19 +93,8 @@ impl AdminCall {
                 approval: Some(approval),
             });
         }
-        let is_dismissed =
-            |member: &&CouncilMember| view.state.is_lost(&member.region) && self.is_reachable(&member.region);
-        let reachable = current_members(&view.state)
-            .map_err(council_error)?
-            .iter()
-            .find(is_dismissed);
-        if let (Some(reachable), BreakGlass::Approved(_)) = (reachable, &glass) {
-            let reachable = &reachable.region;
-            return Err(council_error(CouncilError::Refused(format!(
-                "{reachable} would also be dismissed, but it is reachable: resolve the split brain first \
-                 (`kmsctl disaster settle`)"
-            ))));
-        }
+        self.check_dismisses_no_reachable_region(&view.state, &glass)
+            .map_err(council_error)?;
         self.decide_by(&request.reason, &glass, |state| {
             let members = current_members(state)?;
             // Without a majority, dismiss all lost regions at once: they could not vote on the next
@@ -130,6 +119,23 @@ impl AdminCall {
             council,
             approval: None,
         })
+    }
+
+    /// Fails if break-glass would also dismiss a lost region that is still running.
+    fn check_dismisses_no_reachable_region(
+        &self,
+        state: &State,
+        glass: &BreakGlass,
+    ) -> Result<(), CouncilError> {
+        let mut regions = current_members(state)?.iter().map(|member| &member.region);
+        let reachable = regions.find(|region| state.is_lost(region) && self.is_reachable(region));
+        if let (Some(reachable), BreakGlass::Approved(_)) = (reachable, glass) {
+            return refuse(format!(
+                "{reachable} would also be dismissed, but it is reachable: resolve the split brain first \
+                 (`kmsctl disaster settle`)"
+            ));
+        }
+        Ok(())
     }
 
     /// Describes the council as this region knows it.
@@ -203,19 +209,7 @@ impl AdminCall {
                 .map(|member| self.describe_member(state, member))
                 .collect(),
             votes_needed: u32::try_from(members.len() / 2 + 1).unwrap_or(u32::MAX),
-            unfinished: voted.map(|voted| {
-                let motion = &voted.motion;
-                let lost: Vec<&str> = motion.lost.iter().map(RegionName::as_str).collect();
-                let lost = match lost.is_empty() {
-                    true => String::new(),
-                    false => format!("; declared lost: {}", lost.join(", ")),
-                };
-                format!(
-                    "{}: the members are {}{lost}",
-                    motion.operator,
-                    names(&motion.members)
-                )
-            }),
+            unfinished: voted.map(|voted| describe_motion(&voted.motion)),
             ..Default::default()
         };
         if let Some(newest) = state.newest_resolution() {
@@ -249,6 +243,19 @@ impl AdminCall {
             problem,
         }
     }
+}
+
+fn describe_motion(motion: &Motion) -> String {
+    let lost: Vec<&str> = motion.lost.iter().map(RegionName::as_str).collect();
+    let lost = match lost.is_empty() {
+        true => String::new(),
+        false => format!("; declared lost: {}", lost.join(", ")),
+    };
+    format!(
+        "{}: the members are {}{lost}",
+        motion.operator,
+        names(&motion.members)
+    )
 }
 
 pub(crate) fn council_error(error: CouncilError) -> OperationError {

@@ -49,27 +49,18 @@ impl AdminCall {
             .take(KEYS_PER_CALL)
             .collect();
         let next_marker = (keys.len() == KEYS_PER_CALL).then(|| keys.last().map(ToString::to_string));
-        let mut response = v1::GiveBackKeysResponse {
-            next_marker: next_marker.flatten(),
-            ..Default::default()
-        };
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
-        let moves = new.clone().into_iter().map(|key| self.begin_move(key, &region));
-        let results: Vec<Result<(), OperationError>> =
-            stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
+        let (begun, refused) = self.begin_moves(new, &region).await;
         let mut awaited = earlier.clone();
-        for (key, result) in new.into_iter().zip(results) {
-            match result {
-                Err(error) => response.refused.push(v1::KeyRefusal {
-                    key: key.to_string(),
-                    reason: error.to_string(),
-                }),
-                Ok(()) => awaited.push(key),
-            }
-        }
+        awaited.extend(begun);
         let view = self.await_moves(&awaited, &region).await;
+        let mut response = v1::GiveBackKeysResponse {
+            next_marker: next_marker.flatten(),
+            refused,
+            ..Default::default()
+        };
         for key in &awaited {
             if is_moving(&view.state, key, &region) {
                 response.unfinished += 1;
@@ -85,6 +76,30 @@ impl AdminCall {
         }
         response.moved = Some(awaited.len() as u64 - response.unfinished - response.declined);
         Ok(response)
+    }
+
+    /// Returns the keys whose move has begun, and the reasons why the others were refused.
+    async fn begin_moves(
+        &self,
+        keys: Vec<KeyName>,
+        region: &RegionName,
+    ) -> (Vec<KeyName>, Vec<v1::KeyRefusal>) {
+        let moves = keys.clone().into_iter().map(|key| self.begin_move(key, region));
+        let results: Vec<Result<(), OperationError>> =
+            stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
+
+        let mut begun = Vec::new();
+        let mut refused = Vec::new();
+        for (key, result) in keys.into_iter().zip(results) {
+            match result {
+                Err(error) => refused.push(v1::KeyRefusal {
+                    key: key.to_string(),
+                    reason: error.to_string(),
+                }),
+                Ok(()) => begun.push(key),
+            }
+        }
+        (begun, refused)
     }
 
     /// Moves one key's primary role to `target`, or waits for such a move that has already begun.

@@ -101,39 +101,9 @@ impl AdminCall {
                  incarnation, or is below feature level {REFORM_COUNCIL_LEVEL}"
             ));
         }
-        let before = state.council();
-        let mut names: Vec<&RegionName> = match before {
-            [] => state.peers().map(|peer| &peer.name).chain([own]).collect(),
-            before => before.iter().map(|member| &member.region).collect(),
-        };
-        names.sort();
-        let (mut members, mut founders) = (Vec::new(), Vec::new());
-        for region in names {
-            let former = before.iter().find(|member| member.region == *region);
-            let paired = member(state, region);
-            // An excluded region may have been recreated without a backup. It keeps its old incarnation in
-            // the council, so it does not count as restored.
-            // A witness may still run, because it has nothing that the restored regions missed.
-            let is_left_out =
-                without.contains(region) && (paired.as_ref().ok() != former || state.is_witness(region));
-            let current = match former.filter(|_| is_left_out) {
-                Some(former) => former.clone(),
-                None => paired?,
-            };
-            let is_restored = former != Some(&current);
-            if state.is_witness(region) && !is_restored && !is_left_out {
-                return refuse(format!(
-                    "the witness {region} was not restored: restore it too, or pass `--without {region}`"
-                ));
-            }
-            if !is_left_out {
-                self.check_founder(region, region == own, is_restored, without)?;
-            }
-            if is_restored {
-                founders.push(region.clone());
-            }
-            members.push(current);
-        }
+
+        let (members, founders) = self.members_and_founders(state, own, without)?;
+
         let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
         order.sort_by_key(|region| {
             (
@@ -148,11 +118,58 @@ impl AdminCall {
                 "{first} cannot be the successor: it was not restored, or is not a known region"
             ));
         }
+
         Ok(RefoundPlan {
             members,
             founders,
             order,
         })
+    }
+
+    /// Returns the members of the re-formed council, and those of them that were restored.
+    fn members_and_founders(
+        &self,
+        state: &State,
+        own: &RegionName,
+        without: &BTreeSet<RegionName>,
+    ) -> Result<(Vec<CouncilMember>, Vec<RegionName>), CouncilError> {
+        let before = state.council();
+        let mut names: Vec<&RegionName> = match before {
+            [] => state.peers().map(|peer| &peer.name).chain([own]).collect(),
+            before => before.iter().map(|member| &member.region).collect(),
+        };
+        names.sort();
+
+        let (mut members, mut founders) = (Vec::new(), Vec::new());
+        for region in names {
+            let former = before.iter().find(|member| member.region == *region);
+            let paired = member(state, region);
+            // An excluded region may have been recreated without a backup. It keeps its old incarnation in
+            // the council, so it does not count as restored.
+            // A witness may still run, because it has nothing that the restored regions missed.
+            let is_left_out =
+                without.contains(region) && (paired.as_ref().ok() != former || state.is_witness(region));
+            let current = match former.filter(|_| is_left_out) {
+                Some(former) => former.clone(),
+                None => paired?,
+            };
+
+            let is_restored = former != Some(&current);
+            if state.is_witness(region) && !is_restored && !is_left_out {
+                return refuse(format!(
+                    "the witness {region} was not restored: restore it too, or pass `--without {region}`"
+                ));
+            }
+            if !is_left_out {
+                self.check_founder(region, region == own, is_restored, without)?;
+            }
+
+            if is_restored {
+                founders.push(region.clone());
+            }
+            members.push(current);
+        }
+        Ok((members, founders))
     }
 
     /// Fails if a restored region is unreachable, if a region that was not restored is still running, or if

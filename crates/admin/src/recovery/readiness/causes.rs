@@ -340,9 +340,15 @@ impl Outage<'_> {
         cause.manual = grant.pairs().any(|(name, value)| {
             name.contains('=') || name.contains(char::is_control) || value.contains(char::is_control)
         });
-        if cause.manual {
-            return cause;
+        if !cause.manual {
+            cause.commands.push(self.copy_grant(grant));
         }
+        cause
+    }
+
+    /// Returns the command that creates the same grant in the stand-in.
+    fn copy_grant(&self, grant: &Grant) -> FixCommand {
+        let id = grant.key.key_id;
         let mut create = command(&self.stand_in, &format!("grants create {id}"));
         let mut option = |name: &str, value: &str| {
             if value.starts_with('-') {
@@ -351,6 +357,7 @@ impl Outage<'_> {
                 create.arguments.extend([format!("--{name}"), value.to_owned()]);
             }
         };
+
         option("to", &self.current_arn(&grant.grantee));
         if let Some(retiring) = &grant.retiring {
             option("retiring", &self.current_arn(retiring));
@@ -361,6 +368,7 @@ impl Outage<'_> {
         for operation in &grant.operations {
             option("operation", operation.as_str());
         }
+
         let is_subset = grant
             .constraint
             .as_ref()
@@ -373,8 +381,7 @@ impl Outage<'_> {
         for (name, value) in grant.pairs() {
             option(constraint, &format!("{name}={value}"));
         }
-        cause.commands.push(create);
-        cause
+        create
     }
 
     fn current_arn(&self, principal: &GrantPrincipal) -> String {
