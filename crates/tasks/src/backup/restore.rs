@@ -64,14 +64,7 @@ pub async fn restore(
             None
         }
     };
-    let free = first_free_node_id(&members)?;
-    if config.node_id < free {
-        return Err(ContentsError::Refused(format!(
-            "node id {} may have been used before the restore: set node_id to {free} or higher, and issue \
-             certificates for that id",
-            config.node_id
-        )));
-    }
+    check_node_id_is_unused(config.node_id, first_free_node_id(&members)?)?;
     let former_key = keyring.signing_key(&state);
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
@@ -120,6 +113,16 @@ pub async fn restore(
         .await
         .map_err(|error| ContentsError::Refused(error.to_string()))??;
     Ok(restored)
+}
+
+fn check_node_id_is_unused(node_id: NodeId, free: NodeId) -> Result<(), ContentsError> {
+    if node_id < free {
+        return Err(ContentsError::Refused(format!(
+            "node id {node_id} may have been used before the restore: set node_id to {free} or higher, and \
+             issue certificates for that id"
+        )));
+    }
+    Ok(())
 }
 
 fn access_warning(state: &State) -> String {

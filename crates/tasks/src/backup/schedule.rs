@@ -85,12 +85,22 @@ impl Schedule<'_> {
             }
             self.listed_at = None;
             let retry_at = Instant::now() + retry_delay(failures).min(delay_max).max(POLL_INTERVAL);
-            // The archiver's requests must not repeat a failing backup every few seconds, unless keys wait for it.
-            while self.pause(retry_at - Instant::now()).await
-                && is_costly
-                && self.creator.raft.view().state.waiting_material_count() == 0
-            {}
+            self.await_retry(retry_at, is_costly).await;
             failures = failures.saturating_add(1);
+        }
+    }
+
+    /// Waits until `retry_at`, or until another task requests a backup. The archiver's requests must not
+    /// repeat a costly failure every few seconds, so after one they count only if keys are waiting.
+    async fn await_retry(&mut self, retry_at: Instant, is_costly: bool) {
+        loop {
+            let is_requested = self.pause(retry_at - Instant::now()).await;
+            if !is_requested || !is_costly {
+                return;
+            }
+            if self.creator.raft.view().state.waiting_material_count() > 0 {
+                return;
+            }
         }
     }
 
