@@ -68,19 +68,7 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     };
     let stop = &listeners.stop_internal;
     listeners.internal.push(raft(running, stop.clone()).await?);
-    let service = Arc::new(Service::new(&ServiceParts {
-        config: &running.config,
-        raft: &running.raft,
-        replication: &running.replication,
-        keyring: &running.keyring,
-        key_stores: &running.key_stores,
-        cache: &running.cache,
-        usage: &running.usage,
-        pending_uses: &running.pending_uses,
-        clock: &running.clock,
-        audit: &running.audit,
-        raft_tls: &running.tls.raft,
-    }));
+    let service = service(running);
     let http = running.config.http.as_ref();
     let http = http.map(|http| (http, Arc::new(aws_api(running, http, Arc::clone(&service)))));
     let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
@@ -106,6 +94,23 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
             .push(aws_clients(running, http, api, stop.clone()).await?);
     }
     Ok(listeners)
+}
+
+/// Creates the request pipeline that the listeners share.
+fn service(running: &Running) -> Arc<Service> {
+    Arc::new(Service::new(&ServiceParts {
+        config: &running.config,
+        raft: &running.raft,
+        replication: &running.replication,
+        keyring: &running.keyring,
+        key_stores: &running.key_stores,
+        cache: &running.cache,
+        usage: &running.usage,
+        pending_uses: &running.pending_uses,
+        clock: &running.clock,
+        audit: &running.audit,
+        raft_tls: &running.tls.raft,
+    }))
 }
 
 impl Listeners {

@@ -12,7 +12,7 @@ use kms_seal::{Provider, Secret, Settings};
 use kms_tasks::backup::{self, BackupStore, Comparison, Contents, Restored, SealSource};
 use kms_text::count;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The secret of a seal. Without one, the commands try the automatic seals, and then prompt.
 #[derive(Args)]
@@ -91,22 +91,37 @@ impl Restore {
 
     /// Reads the state to restore, and tells the operator which changes it lacks.
     async fn read(&self, config: &Config) -> anyhow::Result<Contents> {
-        let (secret, mut out) = (self.secret.read()?, std::io::stdout());
-        if let Some(folder) = &self.source.from_survivor {
-            let mut contents = backup::read_survivor(config, folder, secret.as_ref()).await?;
-            let comparison = compare(config, &mut contents).await?;
-            if !self.although_behind
-                && let Some(time) = comparison.newer_until
-            {
-                anyhow::bail!(
-                    "the backup store has changes up to {time:.0} that this disk lacks: use --from-newest, or add \
-                     --although-behind to give them up{}",
-                    list_losses(&comparison)
-                );
-            }
-            self.check_losses(&comparison)?;
-            return Ok(contents);
+        let secret = self.secret.read()?;
+        match &self.source.from_survivor {
+            Some(folder) => self.read_survivor(config, folder, secret.as_ref()).await,
+            None => self.read_backup(config, secret.as_ref()).await,
         }
+    }
+
+    async fn read_survivor(
+        &self,
+        config: &Config,
+        folder: &Path,
+        secret: Option<&Secret>,
+    ) -> anyhow::Result<Contents> {
+        let mut contents = backup::read_survivor(config, folder, secret).await?;
+
+        let comparison = compare(config, &mut contents).await?;
+        if !self.although_behind
+            && let Some(time) = comparison.newer_until
+        {
+            anyhow::bail!(
+                "the backup store has changes up to {time:.0} that this disk lacks: use --from-newest, or \
+                 add --although-behind to give them up{}",
+                list_losses(&comparison)
+            );
+        }
+        self.check_losses(&comparison)?;
+        Ok(contents)
+    }
+
+    async fn read_backup(&self, config: &Config, secret: Option<&Secret>) -> anyhow::Result<Contents> {
+        let mut out = std::io::stdout();
         let location = match &self.source.from {
             Some(location) => location.clone(),
             None => {
@@ -120,14 +135,8 @@ impl Restore {
                 newest
             }
         };
-        let mut contents = backup::read_backup(
-            config,
-            &location,
-            secret.as_ref(),
-            SealSource::BackupAndNode,
-            PATIENCE,
-        )
-        .await?;
+        let mut contents =
+            backup::read_backup(config, &location, secret, SealSource::BackupAndNode, PATIENCE).await?;
         let comparison = if self.source.from_newest || self.replay.is_requested() {
             let (replayed, comparison) = self.replay.apply(config, &mut contents).await?;
             writeln!(out, "{replayed}")?;
