@@ -144,7 +144,11 @@ impl AdminCall {
         let names = arns.map(|KeyArn { account, key_id, .. }| KeyName { account, key_id });
         let new: Vec<KeyName> = names.filter(|name| !state.knows_key_id(name)).collect();
         let mut elsewhere = BTreeMap::new();
-        let peers = Vec::from_iter(state.sites().filter(|_| !new.is_empty()));
+        if new.is_empty() {
+            return Ok(elsewhere);
+        }
+
+        let peers = Vec::from_iter(state.sites());
         for peer in peers {
             let known = self.replication.keys_known_to(peer, &new).await.ok_or_else(|| {
                 OperationError::Unavailable(format!(
@@ -179,7 +183,8 @@ impl AdminCall {
     }
 
     fn adopted_key(&self, state: &State, row: &Adoption) -> v1::AdoptedKey {
-        let (key, KeyName { account, key_id }) = (state.key(&row.key), row.key);
+        let key = state.key(&row.key);
+        let KeyName { account, key_id } = row.key;
         let region = key
             .and_then(|key| key.owner())
             .unwrap_or(&self.config.region)

@@ -14,9 +14,10 @@ impl AdminCall {
         request: v1::ListAuditArchiveRequest,
     ) -> Result<v1::ListAuditArchiveResponse, OperationError> {
         let archive = self.audit_archive()?;
-        let names = match request.subfolders {
-            true => archive.folders(&request.folder).await,
-            false => archive.objects(&request.folder).await,
+        let names = if request.subfolders {
+            archive.folders(&request.folder).await
+        } else {
+            archive.objects(&request.folder).await
         };
         Ok(v1::ListAuditArchiveResponse {
             names: names.map_err(store_error)?,

@@ -121,7 +121,8 @@ fn alias_target(state: &State, filter: &v1::AuditFilter) -> Result<Option<String
     };
     let account = filter.account_id.as_deref();
     let alias: Option<AliasName> = name.parse().ok();
-    let mut found = (state.accounts_with_keys(AccountId::FIRST))
+    let mut found = state
+        .accounts_with_keys(AccountId::FIRST)
         .filter(|owner| account.is_none_or(|account| account == owner.as_str()))
         .filter_map(|owner| state.alias(owner, alias.as_ref()?));
     match (found.next(), found.next()) {

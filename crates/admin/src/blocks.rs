@@ -29,7 +29,8 @@ impl AdminCall {
             )
             .into());
         }
-        let (operator, since) = (self.operator(), self.clock.now());
+        let operator = self.operator();
+        let since = self.clock.now();
         let is_shared = |state: &State| request.all_regions && state.has_level(SHARED_REVOCATIONS_LEVEL);
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
@@ -46,7 +47,9 @@ impl AdminCall {
                 Command::BlockIdentity(Box::new(block)),
             ))
         };
-        let is_shared = is_shared(self.change(&request, decide).await?.state());
+        let changed = self.change(&request, decide).await?;
+        let is_shared = is_shared(changed.state());
+        drop(changed);
         tracing::warn!(
             operator,
             who = request.who,

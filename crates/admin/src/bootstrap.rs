@@ -59,7 +59,8 @@ impl AdminCall {
             self.keyring
                 .generate_bootstrap(&self.config.cluster, region, now, self.raft.feature_level())?;
         first.is_witness = self.config.witness;
-        let (incarnation, wrapping_key) = (first.incarnation, first.wrapping_key.id);
+        let incarnation = first.incarnation;
+        let wrapping_key = first.wrapping_key.id;
         let proposal = Proposal::internal(now, Command::Bootstrap(first));
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
         self.raft.bootstrap(&members, &proposal, deadline).await?.reply?;

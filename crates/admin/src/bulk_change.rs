@@ -50,7 +50,8 @@ impl AdminCall {
         check: impl Fn(&Key) -> Result<(), R>,
         command: impl Fn(Vec<KeyName>) -> Command,
     ) -> Result<(u64, Vec<v1::KeyRefusal>), OperationError> {
-        let (mut passed, mut refused) = (Vec::new(), Vec::new());
+        let mut passed = Vec::new();
+        let mut refused = Vec::new();
         for key in selection.keys {
             match check(key) {
                 Ok(()) => passed.push(key.name),

@@ -237,9 +237,11 @@ impl AdminCall {
         v1::CouncilMember {
             region: member.region.to_string(),
             incarnation: member.incarnation.to_string(),
-            last_heard_ms: greeting
-                .filter(|_| !own)
-                .map(|greeting| u64::try_from(greeting.silent_for.as_millis()).unwrap_or(u64::MAX)),
+            last_heard_ms: if own {
+                None
+            } else {
+                greeting.map(|greeting| u64::try_from(greeting.silent_for.as_millis()).unwrap_or(u64::MAX))
+            },
             problem,
         }
     }
@@ -247,9 +249,10 @@ impl AdminCall {
 
 fn describe_motion(motion: &Motion) -> String {
     let lost: Vec<&str> = motion.lost.iter().map(RegionName::as_str).collect();
-    let lost = match lost.is_empty() {
-        true => String::new(),
-        false => format!("; declared lost: {}", lost.join(", ")),
+    let lost = if lost.is_empty() {
+        String::new()
+    } else {
+        format!("; declared lost: {}", lost.join(", "))
     };
     format!(
         "{}: the members are {}{lost}",

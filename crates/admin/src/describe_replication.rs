@@ -36,7 +36,8 @@ impl AdminCall {
         let names_after = |after: Option<KeyName>| {
             let keys = match wanted {
                 Some(key_id) => Either::Left(
-                    (state.accounts_with_keys(AccountId::FIRST))
+                    state
+                        .accounts_with_keys(AccountId::FIRST)
                         .filter_map(move |account| state.key(&KeyName { account, key_id })),
                 ),
                 None => Either::Right(state.replicable_keys(after)),

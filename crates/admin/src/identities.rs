@@ -122,7 +122,8 @@ impl<T> Page<T> {
             last = Some(id_of(&row).to_string());
             entries.push(entry(row));
         }
-        let next_marker = last.filter(|_| rows.peek().is_some());
+        let has_more = last.is_some() && rows.peek().is_some();
+        let next_marker = if has_more { last } else { None };
         Ok(Self { entries, next_marker })
     }
 }

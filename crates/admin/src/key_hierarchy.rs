@@ -131,7 +131,9 @@ impl AdminCall {
                 "this node has no seal of the current root key: see `kmsctl seal status`",
             ));
         }
-        let (store, mut created, mut all_shares) = (self.seals.store(), Vec::new(), Vec::new());
+        let store = self.seals.store();
+        let mut created = Vec::new();
+        let mut all_shares = Vec::new();
         for old in seals.iter().filter(|seal| !seal.provider().is_automatic()) {
             self.seals.check_new_secrets()?;
             let name = old.name.clone();
@@ -160,7 +162,8 @@ impl AdminCall {
     /// Stores the shared seals, and hands the key to this node's member task, which also serves it to the
     /// other members.
     async fn adopt_new_key(&self, new: RootKey, shared: Vec<Seal>) -> Result<(), OperationError> {
-        let (keyring, new_key) = (Arc::clone(&self.keyring), new.id());
+        let keyring = Arc::clone(&self.keyring);
+        let new_key = new.id();
         keyring.add_root(new);
         // The key is gone only if the rotation has already been cancelled.
         let new = keyring.root_with_id(new_key).ok_or_else(no_rotation)?;
@@ -175,7 +178,8 @@ impl AdminCall {
         &self,
         request: v1::ConfirmRootKeyRotationRequest,
     ) -> Result<v1::KeyHierarchy, OperationError> {
-        let (shares, passphrase) = (request.shares, request.passphrase);
+        let shares = request.shares;
+        let passphrase = request.passphrase;
         let has_secret = !shares.is_empty() || passphrase.is_some();
         let file = request.root_key_file.map(Zeroizing::new);
         let secret = secret(has_secret.then_some(v1::SealSecret { shares, passphrase }))?;

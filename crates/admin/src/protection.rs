@@ -33,12 +33,11 @@ impl AdminCall {
                 KmsError::UnsupportedOperation(format!("cannot turn protection off: {reason}")).into(),
             );
         }
-        let partners: BTreeSet<_> = self
-            .config
-            .stand_in_partners()
-            .filter(|_| !request.off)
-            .cloned()
-            .collect();
+        let partners = if request.off {
+            BTreeSet::new()
+        } else {
+            self.config.stand_in_partners().cloned().collect()
+        };
         let response = v1::ProtectAccountResponse {
             partners: partners.iter().map(ToString::to_string).collect(),
         };

@@ -91,7 +91,9 @@ impl AdminCall {
         &self,
         request: v1::OfferKeyRequest,
     ) -> Result<v1::OfferKeyResponse, OperationError> {
-        let (store, encrypt, decrypt) = (&request.store, request.encrypt, request.decrypt);
+        let store = &request.store;
+        let encrypt = request.encrypt;
+        let decrypt = request.decrypt;
         let (key_id, offered_key_arn) = self.find_key(store, &request.key).await?;
         let offer = OfferedKey {
             key_id,
@@ -192,13 +194,13 @@ pub(crate) fn key_id_in(state: &State, store: &ProxyStore, key: &KeyReference) -
         return Ok(*key_id);
     }
     let found = state.resolve(store.account, key)?;
-    match found.name().account == store.account {
-        true => Ok(found.name().key_id),
-        false => Err(KmsError::Validation(format!(
+    if found.name().account != store.account {
+        return Err(KmsError::Validation(format!(
             "proxy store {} offers only keys of account {}, and {} belongs to another account",
             store.name, store.account, found.arn
-        ))),
+        )));
     }
+    Ok(found.name().key_id)
 }
 
 fn describe(store: &ProxyStore) -> v1::ProxyStore {

@@ -135,7 +135,8 @@ fn verify_hpke_key(
     key: &v1::SealingKey,
 ) -> Result<Timestamp, OperationError> {
     let at = |time: &Option<prost_types::Timestamp>| time.as_ref().map(timestamp).unwrap_or_default();
-    let (not_before, not_after) = (at(&key.not_before), at(&key.not_after));
+    let not_before = at(&key.not_before);
+    let not_after = at(&key.not_after);
     let owner = RegionIdentity {
         incarnation: incarnation.clone(),
         issuer_spki: Vec::new(),
@@ -191,9 +192,10 @@ fn greeting(greeting: PeerHeartbeat) -> v1::RegionGreeting {
 }
 
 fn with_scheme(endpoint: &str) -> String {
-    match endpoint.starts_with("https://") {
-        true => endpoint.to_owned(),
-        false => format!("https://{endpoint}"),
+    if endpoint.starts_with("https://") {
+        endpoint.to_owned()
+    } else {
+        format!("https://{endpoint}")
     }
 }
 

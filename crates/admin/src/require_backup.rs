@@ -39,8 +39,10 @@ impl AdminCall {
 
     /// Reports on the archived log, from the feature level that has one.
     pub(crate) fn continuous_backup(&self, view: &View) -> Option<v1::ContinuousBackup> {
-        let backups = self.backups.as_ref().filter(|_| self.raft.is_leader());
-        let lag = backups.and_then(|backups| backups.lag(view, self.clock.now().0));
+        let lag = match &self.backups {
+            Some(backups) if self.raft.is_leader() => backups.lag(view, self.clock.now().0),
+            _ => None,
+        };
         view.state
             .has_level(CONTINUOUS_BACKUP_LEVEL)
             .then(|| v1::ContinuousBackup {
@@ -69,7 +71,8 @@ impl AdminCall {
     }
 
     pub(crate) async fn await_coverage(&self, consequence: &str) -> Result<(), OperationError> {
-        let (index, mut views) = (self.view().await?.last_change_index, self.raft.watch_views());
+        let index = self.view().await?.last_change_index;
+        let mut views = self.raft.watch_views();
         let covered = views.wait_for(|view| view.state.covered_index() >= index);
         if matches!(tokio::time::timeout(COVERAGE_TIMEOUT, covered).await, Ok(Ok(_))) {
             return Ok(());

@@ -68,7 +68,8 @@ impl AdminCall {
         if self.find_seal(&name).await?.is_some() {
             return Err(conflict(format!("a seal named \"{name}\" already exists")));
         }
-        let (store, root) = (self.seals.store(), self.sealed_key()?);
+        let store = self.seals.store();
+        let root = self.sealed_key()?;
         let created = match (request.threshold, request.share_count, passphrase) {
             (Some(threshold), Some(count), None) => {
                 store.create_shares(name, &root, Quorum::new(threshold, count).map_err(refusal)?)
@@ -131,7 +132,8 @@ impl AdminCall {
                 )),
             });
         }
-        let (root, is_own_key) = (self.sealed_key()?, |arn: &str| self.is_own_key(arn));
+        let root = self.sealed_key()?;
+        let is_own_key = |arn: &str| self.is_own_key(arn);
         let created = self.seals.store().create(name, &root, &is_own_key).await;
         created.map(drop).map_err(refusal)
     }
@@ -139,7 +141,8 @@ impl AdminCall {
     /// Whether `arn` names a key of this region, which could never unseal the region.
     pub(crate) fn is_own_key(&self, arn: &str) -> bool {
         arn.parse::<KeyArn>().is_ok_and(|arn| {
-            let (account, key_id) = (arn.account, arn.key_id);
+            let account = arn.account;
+            let key_id = arn.key_id;
             arn.region == self.config.region
                 && self.raft.view().state.key(&KeyName { account, key_id }).is_some()
         })
@@ -377,7 +380,8 @@ impl AdminCall {
 
     /// Returns the seals of the root key in use.
     async fn own_seals(&self) -> Result<Vec<Seal>, OperationError> {
-        let (mut seals, id) = (self.seals.list().await?, self.sealed_key()?.id());
+        let mut seals = self.seals.list().await?;
+        let id = self.sealed_key()?.id();
         seals.retain(|seal| seal.root_key == id);
         Ok(seals)
     }

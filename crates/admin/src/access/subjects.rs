@@ -142,22 +142,24 @@ pub(super) fn adopt_keys(request: &v1::AdoptKeysRequest, _: &State) -> Subject {
 
 pub(super) fn protect_account(request: &v1::ProtectAccountRequest, _: &State) -> Subject {
     let account = &request.account_id;
-    always(match request.off {
-        false => format!(
-            "Protect account {account:?}. Whoever holds a stand-in partner's root key obtains its ordinary keys."
-        ),
-        true => format!(
+    always(if request.off {
+        format!(
             "Stop protecting account {account:?}. The stand-in partners erase their copies of its ordinary keys."
-        ),
+        )
+    } else {
+        format!(
+            "Protect account {account:?}. Whoever holds a stand-in partner's root key obtains its ordinary keys."
+        )
     })
 }
 
 /// The signing key stands for the HPKE key too, which must carry its signature.
 pub(super) fn pair_region(request: &v1::PairRegionRequest, _: &State) -> Subject {
     let identity = request.identity.clone().unwrap_or_default();
-    let consequence = match identity.witness() {
-        true => "It is a witness, which can vote but obtains no secrets",
-        false => "Whoever holds its root key obtains the secrets of all access keys",
+    let consequence = if identity.witness() {
+        "It is a witness, which can vote but obtains no secrets"
+    } else {
+        "Whoever holds its root key obtains the secrets of all access keys"
     };
     always(format!(
         "Pair with region {:?}. {consequence}.\n\

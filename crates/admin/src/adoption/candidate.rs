@@ -58,10 +58,10 @@ impl Candidate<'_> {
                 return Err(invalid("another region owns a key with this id"));
             }
             (Some(_), Some(_)) if !state.awaits_adoption(&name) => {
-                return match chosen.is_none_or(|(id, _)| state.material(&name, &id).is_some()) {
-                    true => Ok(Verdict::Exists),
-                    false => Err(invalid("the key exists with other material")),
-                };
+                if chosen.is_some_and(|(id, _)| state.material(&name, &id).is_none()) {
+                    return Err(invalid("the key exists with other material"));
+                }
+                return Ok(Verdict::Exists);
             }
             _ => {}
         }
@@ -87,13 +87,16 @@ impl Candidate<'_> {
                 usage: parse_field("key_usage", &key.key_usage)?,
                 description: key.description.clone(),
                 tags: key.tags.clone(),
-                multi_region: name
-                    .key_id
-                    .is_multi_region()
-                    .then(|| Incarnation(call.keyring.random_bytes())),
-                material: (origin == KeyOrigin::AwsKms && !is_replica)
-                    .then(|| self.material(name, spec, chosen))
-                    .transpose()?,
+                multi_region: if name.key_id.is_multi_region() {
+                    Some(Incarnation(call.keyring.random_bytes()))
+                } else {
+                    None
+                },
+                material: if origin == KeyOrigin::AwsKms && !is_replica {
+                    Some(self.material(name, spec, chosen)?)
+                } else {
+                    None
+                },
             },
             aliases: key
                 .aliases
@@ -164,12 +167,12 @@ impl Candidate<'_> {
     fn replicas(&self) -> Result<BTreeSet<RegionName>, OperationError> {
         let check = |text: &String| {
             let region = parse_field("replica_regions", text)?;
-            match self.call.replication.feature_level(&region) >= Some(ADOPTION_LEVEL) {
-                true => Ok(region),
-                false => Err(invalid(format!(
+            if self.call.replication.feature_level(&region) < Some(ADOPTION_LEVEL) {
+                return Err(invalid(format!(
                     "its replica region {region} must be paired and at feature level {ADOPTION_LEVEL}, or be removed from the plan"
-                ))),
+                )));
             }
+            Ok(region)
         };
         self.key.replica_regions.iter().map(check).collect()
     }
@@ -205,17 +208,12 @@ impl Candidate<'_> {
                 .take(REPORTED_FINDINGS_MAX)
                 .map(describe),
         );
-        match fatal.is_empty() {
-            true => Ok((
-                stored?,
-                findings
-                    .iter()
-                    .take(REPORTED_FINDINGS_MAX)
-                    .map(describe)
-                    .collect(),
-            )),
-            false => Err(invalid(fatal.join("; "))),
+        if !fatal.is_empty() {
+            return Err(invalid(fatal.join("; ")));
         }
+
+        let warnings = findings.iter().take(REPORTED_FINDINGS_MAX).map(describe);
+        Ok((stored?, warnings.collect()))
     }
 
     /// Ciphertexts contain the id of their material, so chosen material gets the same id on every server.

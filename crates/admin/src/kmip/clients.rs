@@ -117,7 +117,9 @@ impl AdminCall {
     ) -> Result<v1::RemoveKmipDeviceResponse, OperationError> {
         let removed = fingerprint(&request.fingerprint)?;
         let decide = |allowed: &Authorized| {
-            let (user, _) = (allowed.state().kmip_devices(removed))
+            let (user, _) = allowed
+                .state()
+                .kmip_devices(removed)
                 .max_by_key(|(user, _)| user.home == self.config.region)
                 .ok_or_else(|| KmsError::NotFound("no enrolled device has this fingerprint".into()))?;
             let mut user = user.clone();
@@ -142,7 +144,8 @@ impl AdminCall {
                 let first = after
                     .get(..Fingerprint([0; 32]).to_string().len())
                     .and_then(|text| fingerprint(text).ok());
-                (state.kmip_devices_from(first.unwrap_or_default()))
+                state
+                    .kmip_devices_from(first.unwrap_or_default())
                     .skip_while(move |row| position(row) <= after)
             };
             Page::of(

@@ -126,7 +126,8 @@ pub(super) fn find(state: &State, id: &str) -> Result<KeyName, OperationError> {
         return Ok(name);
     }
     let label = KmipLabel::Identifier(id.to_owned());
-    let mut imported = (state.kmip_scopes())
+    let mut imported = state
+        .kmip_scopes()
         .flat_map(|(account, scope, _)| state.kmip_objects_in(account, scope, Some(label.clone())));
     match (imported.next(), imported.next()) {
         (Some((key, _)), None) => Ok(key.name),
@@ -164,16 +165,15 @@ fn list(
         .map(|scope| parse_field("scope", scope))
         .transpose()?;
     let rows_after = |after: Option<KeyName>| {
-        let keys = match request.only_problems {
-            true => {
-                let names = kmip_problems(state, now).into_keys();
-                Either::Left(
-                    names
-                        .filter(move |name| Some(*name) > after)
-                        .filter_map(|name| state.key(&name)),
-                )
-            }
-            false => Either::Right(state.kmip_keys(account, scope.as_ref(), after)),
+        let keys = if request.only_problems {
+            let names = kmip_problems(state, now).into_keys();
+            Either::Left(
+                names
+                    .filter(move |name| Some(*name) > after)
+                    .filter_map(|name| state.key(&name)),
+            )
+        } else {
+            Either::Right(state.kmip_keys(account, scope.as_ref(), after))
         };
         keys.filter_map(|key| Some((key, key.kmip_object()?)))
             .filter(|(key, object)| {

@@ -26,8 +26,8 @@ impl AdminCall {
             self.check_is_unreachable(&region)?;
         }
         let has_replica = |key: &&Arc<Key>| {
-            let copy = key.multi_region.as_ref().filter(|_| !key.is_replica());
-            copy.is_some_and(|copy| copy.replicas.contains_key(&region))
+            let copy = key.multi_region.as_ref();
+            !key.is_replica() && copy.is_some_and(|copy| copy.replicas.contains_key(&region))
         };
         let others = || state.keys().filter(has_replica).collect();
         let keys = KeySelection::of(state, request.key.as_deref(), others)?;

@@ -101,10 +101,10 @@ impl AdminCall {
                 approval.operator
             ));
         }
-        match self.clock.now().since_ms(approval.at) <= APPROVAL_MS {
-            true => Ok(BreakGlass::Approved(approval.operator)),
-            false => refuse("the approval is older than 15 minutes: request a new one".into()),
+        if self.clock.now().since_ms(approval.at) > APPROVAL_MS {
+            return refuse("the approval is older than 15 minutes: request a new one".into());
         }
+        Ok(BreakGlass::Approved(approval.operator))
     }
 }
 

@@ -43,7 +43,9 @@ impl AdminCall {
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());
         }
-        let keys: Vec<KeyName> = (view.state.replicable_keys(after))
+        let keys: Vec<KeyName> = view
+            .state
+            .replicable_keys(after)
             .filter(|key| came_from(&view.state, key, &region))
             .map(|key| key.name)
             .take(KEYS_PER_CALL)

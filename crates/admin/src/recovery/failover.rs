@@ -148,13 +148,13 @@ impl AdminCall {
         let is_known = greeting.is_some_and(|greeting| {
             greeting.last_response_at.is_some() || greeting.silent_for >= REACHABLE_WITHIN
         });
-        let text = match self.is_reachable(region) {
-            true => "is reachable: delete the replicas there, or pass --although-it-answers",
-            false if is_known => return Ok(()),
-            false => {
-                "may be reachable, because this node has only just started sending heartbeats: try again in \
-                 15 s, or pass --although-it-answers"
-            }
+        let text = if self.is_reachable(region) {
+            "is reachable: delete the replicas there, or pass --although-it-answers"
+        } else if is_known {
+            return Ok(());
+        } else {
+            "may be reachable, because this node has only just started sending heartbeats: try again in \
+             15 s, or pass --although-it-answers"
         };
         Err(KmsError::Validation(format!("{region} {text}")).into())
     }
@@ -343,7 +343,11 @@ fn members_after(
     request: &v1::PromoteAfterLossRequest,
 ) -> Result<Vec<CouncilMember>, CouncilError> {
     let mut members = current_members(state)?.to_vec();
-    for entry in members.iter_mut().filter(|_| request.readmits) {
+    if !request.readmits {
+        return Ok(members);
+    }
+
+    for entry in &mut members {
         if request.lost.iter().any(|region| *region == entry.region.as_str()) {
             *entry = member(state, &entry.region)?;
         }

@@ -28,13 +28,12 @@ impl AdminCall {
         if !response.fenced {
             return Ok(response);
         }
-        match self.approval_to_lift(state, waits_for.as_deref(), request.break_glass.as_deref()) {
-            outcome if request.dry_run => {
-                response.refusal = outcome.err().map(|refusal| refusal.to_string());
-                return Ok(response);
-            }
-            outcome => response.approval = outcome?,
+        let approval = self.approval_to_lift(state, waits_for.as_deref(), request.break_glass.as_deref());
+        if request.dry_run {
+            response.refusal = approval.err().map(|refusal| refusal.to_string());
+            return Ok(response);
         }
+        response.approval = approval?;
         if response.approval.is_some() {
             return Ok(response);
         }
@@ -62,7 +61,9 @@ impl AdminCall {
         break_glass: Option<&str>,
     ) -> Result<Option<String>, OperationError> {
         let awaits = state.fence_reason();
-        let Some(reason) = waits_for.filter(|_| awaits != Some(FenceReason::NoPeers)) else {
+        let has_peers = awaits != Some(FenceReason::NoPeers);
+        let waits_for = if has_peers { waits_for } else { None };
+        let Some(reason) = waits_for else {
             // An operator who requests an approval does not expect this call to lift the fence.
             if break_glass == Some("") {
                 let text = "no other region is awaited, so one operator is enough: omit --break-glass";

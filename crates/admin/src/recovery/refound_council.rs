@@ -140,7 +140,8 @@ impl AdminCall {
         };
         names.sort();
 
-        let (mut members, mut founders) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut founders = Vec::new();
         for region in names {
             let former = before.iter().find(|member| member.region == *region);
             let paired = member(state, region);
@@ -149,9 +150,9 @@ impl AdminCall {
             // A witness may still run, because it has nothing that the restored regions missed.
             let is_left_out =
                 without.contains(region) && (paired.as_ref().ok() != former || state.is_witness(region));
-            let current = match former.filter(|_| is_left_out) {
-                Some(former) => former.clone(),
-                None => paired?,
+            let current = match former {
+                Some(former) if is_left_out => former.clone(),
+                _ => paired?,
             };
 
             let is_restored = former != Some(&current);

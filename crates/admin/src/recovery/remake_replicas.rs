@@ -35,11 +35,14 @@ impl AdminCall {
             .into());
         }
         let keys = KeySelection::of(state, None, || state.lost_copies_in(&region).collect())?;
-        let check = |key: &Key| match key.policy.is_empty() || level >= Some(IAM_LEVEL) {
-            true => state.check_remake(key, &region),
-            false => Err(KmsError::Validation(format!(
-                "{region} does not enforce the key's policy: it needs feature level {IAM_LEVEL}"
-            ))),
+        let check = |key: &Key| {
+            if key.policy.is_empty() || level >= Some(IAM_LEVEL) {
+                state.check_remake(key, &region)
+            } else {
+                Err(KmsError::Validation(format!(
+                    "{region} does not enforce the key's policy: it needs feature level {IAM_LEVEL}"
+                )))
+            }
         };
         let command = |keys| {
             Command::RemakeReplicas(RemakeReplicas {

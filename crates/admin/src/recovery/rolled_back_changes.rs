@@ -68,9 +68,12 @@ impl AdminCall {
 
 fn describe_changes(state: &State, changes: &RolledBackChanges) -> v1::UndoneChanges {
     let copy = state.key(&changes.key).and_then(|key| key.multi_region.as_ref());
-    let set = changes.rotation.map(|rotation| match rotation.automatic {
-        true => rotation.period_days,
-        false => 0,
+    let set = changes.rotation.map(|rotation| {
+        if rotation.automatic {
+            rotation.period_days
+        } else {
+            0
+        }
     });
     let now = state.key(&changes.key).and_then(|key| Linked::of(key));
     let settings: Vec<_> = changes
@@ -79,11 +82,10 @@ fn describe_changes(state: &State, changes: &RolledBackChanges) -> v1::UndoneCha
         .flat_map(|own| own.differences(now.as_deref()))
         .collect();
     v1::UndoneChanges {
-        policy: changes
-            .settings
-            .as_ref()
-            .filter(|_| settings.contains(&"policy"))
-            .map(|own| own.policy.clone()),
+        policy: match &changes.settings {
+            Some(own) if settings.contains(&"policy") => Some(own.policy.clone()),
+            _ => None,
+        },
         settings: settings.into_iter().map(str::to_owned).collect(),
         key: changes.key.to_string(),
         primary_region: copy.map(|copy| copy.epoch.region.to_string()).unwrap_or_default(),

@@ -23,19 +23,24 @@ impl AdminCall {
     /// Reports the node's health without contacting any other node.
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
         let restart_problems = self.restart_check.problems().await;
-        let (state, disk) = (&view.state, self.disk.space());
+        let state = &view.state;
+        let disk = self.disk.space();
         let backup = self.config.backup.as_ref();
         let backup_age_s = self.backups.as_ref().and_then(|backups| backups.age_s());
         let backup_age = backup_age_s.and_then(|age_s| Duration::try_from_secs_f64(age_s).ok());
         let stalls = self.raft.log_stalls();
-        let (now, log_time) = (self.clock.now(), Some(state.log_time()).filter(|time| time.0 > 0));
+        let now = self.clock.now();
+        let log_time = Some(state.log_time()).filter(|time| time.0 > 0);
         let health = v1::NodeHealth {
             log_time_offset_ms: log_time.and_then(|time| time.0.checked_signed_diff(now.0)),
             log_time_hold_ms: log_time
                 .and_then(|time| self.clock.remaining_hold(time, now))
                 .map(milliseconds),
             restart_problems,
-            unprotected_keys: (self.config.stand_in.iter())
+            unprotected_keys: self
+                .config
+                .stand_in
+                .iter()
                 .flat_map(|section| state.gaps(&section.regions))
                 .map(|(gap, keys)| (gap.as_str().to_owned(), keys))
                 .collect(),
@@ -97,7 +102,8 @@ impl AdminCall {
             keys_with_rolled_back_changes: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
-        let (view, partial) = (Arc::clone(view), health.clone());
+        let view = Arc::clone(view);
+        let partial = health.clone();
         let scan = tokio::task::spawn_blocking(move || with_counts(partial, &view.state, now));
         match tokio::time::timeout(SCAN_TIMEOUT, scan).await {
             Ok(Ok(complete)) => complete,
@@ -179,12 +185,13 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
 /// Whether the last heartbeat of `peer` shows a split brain: the peer holds conflicting resolutions, or it is
 /// running and has not adopted the break-glass resolution that declared it lost.
 pub fn is_split_brain(state: &State, peer: &RegionName, heartbeat: &PeerHeartbeat) -> bool {
-    let Some(response) = heartbeat
-        .response
-        .filter(|_| state.is_member(peer) && heartbeat.problem.is_none())
-    else {
+    let Some(response) = heartbeat.response else {
         return false;
     };
+    if !state.is_member(peer) || heartbeat.problem.is_some() {
+        return false;
+    }
+
     let is_break_glass = state
         .newest_loss()
         .is_some_and(|loss| loss.motion.is_break_glass());

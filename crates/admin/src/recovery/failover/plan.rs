@@ -292,7 +292,8 @@ mod tests {
     #[test]
     fn successor_without_iam_is_rejected_if_another_has_it() {
         let regions: [RegionName; 2] = ["eu-west-1", "us-east-1"].map(|name| name.parse().unwrap());
-        let (old, new) = (Some(IAM_LEVEL - 1), Some(IAM_LEVEL));
+        let old = Some(IAM_LEVEL - 1);
+        let new = Some(IAM_LEVEL);
         for (levels, inherits) in [
             ([new, old], true),
             ([old, old], true),

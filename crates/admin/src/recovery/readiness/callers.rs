@@ -23,7 +23,8 @@ struct AccountCallers<'s> {
 
 impl<'s> AccountCallers<'s> {
     fn of(state: &'s State, account: AccountId) -> Self {
-        let access_keys = (state.access_keys_of(account, None))
+        let access_keys = state
+            .access_keys_of(account, None)
             .filter(|key| key.status == AccessKeyStatus::Active)
             .map(|key| {
                 (
@@ -31,7 +32,8 @@ impl<'s> AccountCallers<'s> {
                     key.user.and_then(|user| state.iam_resource(&user)),
                 )
             });
-        let roles = (state.iam_of(account, IamKind::Role))
+        let roles = state
+            .iam_of(account, IamKind::Role)
             .filter(|role| !is_service_linked(role))
             .map(|role| (role.id.as_str(), Some(role)));
         let mut callers = Self::default();
@@ -68,7 +70,8 @@ impl<'s> Callers<'s> {
     /// the key's own, it adds the callers whose policies could allow the key. No other caller is ever allowed.
     pub(super) fn of_key(&mut self, key: &Key) -> BTreeSet<&'s str> {
         let state = self.state;
-        let mut named: Vec<&str> = (state.grants_on(key.name))
+        let mut named: Vec<&str> = state
+            .grants_on(key.name)
             .map(|grant| grant.grantee.key())
             .collect();
         let mut accounts = BTreeSet::from([key.name.account]);
@@ -108,13 +111,18 @@ impl<'s> Callers<'s> {
 
     fn of_account(&mut self, account: AccountId) -> &AccountCallers<'s> {
         let state = self.state;
-        (self.accounts.entry(account)).or_insert_with(|| AccountCallers::of(state, account))
+        self.accounts
+            .entry(account)
+            .or_insert_with(|| AccountCallers::of(state, account))
     }
 }
 
 /// Finds a user or role by its unique id, its ARN, or the ARN of one of its sessions.
 fn principal_named<'s>(state: &'s State, name: &str) -> Option<&'s IamResource> {
-    let row = (name.parse().ok().and_then(|id| state.iam_resource(&id)))
+    let row = name
+        .parse()
+        .ok()
+        .and_then(|id| state.iam_resource(&id))
         .or_else(|| find_principal(state, name))
         .or_else(|| role_of_session(state, name));
     row.map(AsRef::as_ref)
@@ -123,7 +131,8 @@ fn principal_named<'s>(state: &'s State, name: &str) -> Option<&'s IamResource> 
 /// The callers that act as this user or role.
 fn ids_of<'s>(state: &'s State, row: &'s IamResource) -> impl Iterator<Item = &'s str> {
     let is_sampled_role = row.kind() == IamKind::Role && !row.deleted && !is_service_linked(row);
-    (state.access_keys_of_user(row.id))
+    state
+        .access_keys_of_user(row.id)
         .filter(|key| key.status == AccessKeyStatus::Active)
         .map(|key| key.id.as_str())
         .chain(is_sampled_role.then(|| row.id.as_str()))

@@ -241,11 +241,11 @@ impl<'s> Outage<'s> {
             };
             let grant = grants.iter().find(|grant| {
                 let constrained = grant.constraint.as_ref().zip(inputs.context(action));
-                grant
+                let has_action = grant
                     .operations
                     .iter()
-                    .any(|operation| operation.as_str() == action.name())
-                    && constrained.is_none_or(|(constraint, context)| constraint.fits(context))
+                    .any(|operation| operation.as_str() == action.name());
+                has_action && constrained.is_none_or(|(constraint, context)| constraint.fits(context))
             });
             let is_implicit = matches!(reason, Reason::OtherAccount | Reason::Policies(NotAllowed(_)));
             verdicts.push(v1::AccessVerdict {

@@ -68,10 +68,10 @@ impl Outage<'_> {
             .filter(|key| key.owner().is_none_or(|owner| *owner == self.lost))
         {
             // A key that only one region can use needs no callers, because it fails for everyone.
-            let usable = self
-                .resolve(key.name, None)
-                .ok()
-                .filter(|_| has_copy_in(key, self.other_region()));
+            let usable = match self.resolve(key.name, None) {
+                Ok(resolved) if has_copy_in(key, self.other_region()) => Some(resolved),
+                _ => None,
+            };
             let key = usable.as_ref().map_or(key, |usable| &usable.key);
             let candidates = usable.iter().flat_map(|_| callers.of_key(key));
             // The empty caller stands for the samples of the key itself.
