@@ -55,7 +55,8 @@ impl Exchange {
     async fn run(mut self, replication: kms_replication::Handle) {
         Box::pin(self.fetch_missed(&replication)).await;
         let _ = self.tls.first_fetch.set(());
-        let (mut retry_at, mut has_failed) = (Instant::now(), false);
+        let mut retry_at = Instant::now();
+        let mut has_failed = false;
         for round in 1_u64.. {
             sleep(STATE_INTERVAL).await;
             self.stored
@@ -67,11 +68,13 @@ impl Exchange {
                 .set_unshared_lists(if has_failed { missing.as_slice() } else { &[] });
             let can_store =
                 self.raft.has_quorum() && self.raft.view().state.has_level(REVOCATION_LISTS_LEVEL);
-            if can_store
-                && Instant::now() >= retry_at
-                && let Some(list) = missing.into_iter().next()
-                && let Err(error) = self.store(list).await
-            {
+            if !can_store || Instant::now() < retry_at {
+                continue;
+            }
+            let Some(list) = missing.into_iter().next() else {
+                continue;
+            };
+            if let Err(error) = self.store(list).await {
                 tracing::warn!(%error, "cannot share a revocation list with the region; will retry");
                 retry_at = Instant::now() + RETRY_DELAY;
                 has_failed = true;
@@ -84,7 +87,8 @@ impl Exchange {
         if self.raft.view().state.region().is_none() {
             return;
         }
-        let (deadline, mut known) = (Instant::now() + FIRST_FETCH_TIMEOUT, BTreeSet::new());
+        let deadline = Instant::now() + FIRST_FETCH_TIMEOUT;
+        let mut known = BTreeSet::new();
         let peers = fetch_from_peers(&self.raft, replication, &self.tls, &mut known);
         let _ = tokio::join!(timeout_at(deadline, peers), self.raft.read(deadline));
         self.read_state();
@@ -112,7 +116,10 @@ impl Exchange {
 
     async fn store(&self, list: SignedList) -> Result<(), String> {
         let command = PutRevocationList {
-            replaces: (self.stored.values().flatten())
+            replaces: self
+                .stored
+                .values()
+                .flatten()
                 .filter(|old| list.includes(old))
                 .map(|old| old.id)
                 .collect(),

@@ -115,9 +115,12 @@ impl Archiver<'_> {
         if self.coverage.is_none() {
             self.examine_store().await?;
         }
-        if let Some(coverage) = &self.coverage
-            && self.await_due(coverage.last_index).await
-        {
+        let Some(coverage) = &self.coverage else {
+            return Ok(());
+        };
+
+        let is_due = self.await_due(coverage.last_index).await;
+        if is_due {
             self.extend().await?;
         }
         Ok(())
@@ -164,13 +167,12 @@ impl Archiver<'_> {
 
     /// Waits briefly until a segment is due, and returns whether it is.
     async fn await_due(&self, covered: u64) -> bool {
-        let is_due = |view: &Arc<View>| match view.last_change_index > covered {
-            true => {
+        let is_due = |view: &Arc<View>| {
+            if view.last_change_index > covered {
                 view.state.waiting_material_count() > 0
                     || view.last_change_index - covered >= BACKLOG_ENTRIES_MAX
                     || self.uploaded_at.elapsed() >= CHANGE_INTERVAL
-            }
-            false => {
+            } else {
                 view.applied_index() > Some(covered)
                     && (self.uploaded_at.elapsed() >= BOOKKEEPING_INTERVAL
                         || self.backups.newest() != self.newest_backup)
@@ -188,7 +190,8 @@ impl Archiver<'_> {
 
     /// Uploads all applied entries after the coverage. Unless that succeeds, the store is examined again.
     async fn extend(&mut self) -> Result<(), StoreError> {
-        let (began, made_at) = (Instant::now(), self.creator.clock.now());
+        let began = Instant::now();
+        let made_at = self.creator.clock.now();
         let newest_backup = self.backups.newest();
         let view = self.creator.raft.view();
         let Some(mut coverage) = self

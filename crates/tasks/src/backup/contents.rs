@@ -57,7 +57,8 @@ impl Contents {
     /// # Errors
     /// [`ContentsError::Wrapped`] for the first that cannot.
     pub fn verify_secrets(&self) -> Result<(), ContentsError> {
-        let (state, keyring) = (self.state(), &self.keyring);
+        let state = self.state();
+        let keyring = &self.keyring;
         let verified = keyring.verify_region_keys(state);
         verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
         for row in state.rows() {
@@ -131,9 +132,10 @@ impl From<CryptoError> for ContentsError {
 /// # Errors
 /// If they are malformed, or have a newer format.
 pub fn seals_in(head: &Head) -> Result<Vec<Seal>, SealError> {
-    match head.seals.is_empty() {
-        true => Ok(Vec::new()),
-        false => decode_seals(&head.seals),
+    if head.seals.is_empty() {
+        Ok(Vec::new())
+    } else {
+        decode_seals(&head.seals)
     }
 }
 
@@ -172,7 +174,8 @@ pub async fn read_backup(
     seals: SealSource,
     patience: Patience,
 ) -> Result<Contents, ContentsError> {
-    let (cluster, region) = (config.cluster.as_str(), &config.region);
+    let cluster = config.cluster.as_str();
+    let region = &config.region;
     let file: Box<dyn Read + Send> = match backup {
         Location::Folder(path) => {
             Box::new(File::open(path).map_err(|error| ContentsError::File(path.clone(), error))?)

@@ -137,10 +137,10 @@ impl Backups {
             base: base.clone(),
             files,
             last_index,
-            made_at: region
-                .covered_at
-                .filter(|_| last_index == region.covered_index)
-                .unwrap_or(made_at),
+            made_at: match region.covered_at {
+                Some(covered_at) if last_index == region.covered_index => covered_at,
+                _ => made_at,
+            },
             counts: is_own && !self.findings.has(Cause::NotShared),
             region,
         })))
@@ -209,9 +209,8 @@ impl Backups {
                 .retain(|(last_index, _), _| *last_index >= base.head.log_index);
             for file in files {
                 let key = (file.last_index, file.name.clone());
-                if !memory.sizes.contains_key(&key)
-                    && (file.last_index > region.covered_index || region.covered_at.is_none())
-                {
+                let is_covered = region.covered_at.is_some() && file.last_index <= region.covered_index;
+                if !memory.sizes.contains_key(&key) && !is_covered {
                     unread.push(file);
                     continue;
                 }
@@ -233,7 +232,8 @@ impl Backups {
 
     /// Reads a whole file, checks that this incarnation has signed it, and remembers its size.
     pub(super) async fn read_back(&self, region: &Region, file: &StoredFile) -> Result<(), StoreError> {
-        let (segment, signer) = (file.segment, region.signing_public);
+        let segment = file.segment;
+        let signer = region.signing_public;
         let verified = if file.bytes <= PROMPT_READ_BYTES_MAX {
             // One more byte shows whether the file has grown.
             let bytes = self.store.read_start(&file.name, file.bytes + 1).await?;

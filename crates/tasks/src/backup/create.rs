@@ -112,7 +112,8 @@ impl BackupCreator {
     /// Starts a backup that contains every acknowledged change.
     pub async fn begin(&self, deadline: Instant) -> Result<Pieces, OperationError> {
         let (view, members) = self.raft.state_to_back_up(deadline).await?;
-        let (keyring, seals) = (Arc::clone(&self.keyring), self.seals.clone());
+        let keyring = Arc::clone(&self.keyring);
+        let seals = self.seals.clone();
         let now = self.clock.now();
         let (pieces, receiver) = channel(PIECES_WAITING_MAX);
         super::background::spawn(move || {
@@ -171,7 +172,8 @@ fn write_backup(
     let (mut writer, piece) = EncryptingWriter::begin(keyring, view, now, head)?;
     send(piece)?;
     send(writer.frame(0, members)?)?;
-    let (mut frame, mut rows) = (Vec::with_capacity(FRAME_BYTES), 0);
+    let mut frame = Vec::with_capacity(FRAME_BYTES);
+    let mut rows = 0;
     for row in state.rows() {
         let row = encode_row(&row);
         if rows > 0 && frame.len() + row.len() > FRAME_BYTES {
@@ -209,7 +211,8 @@ impl<'a> EncryptingWriter<'a> {
             .region()
             .ok_or_else(|| KmsError::Bootstrap("the region is not bootstrapped".into()))?;
         let key = keyring.with_rng(|rng| BackupKey::generate(rng));
-        let (root, signing) = (keyring.root_of(state)?, keyring.signing_key(state)?);
+        let root = keyring.root_of(state)?;
+        let signing = keyring.signing_key(state)?;
         let head = Head {
             id: key.id().to_vec(),
             cluster: region.cluster.clone(),

@@ -178,10 +178,8 @@ impl Backups {
             lock(&self.memory).age_s = Some(age_s);
             gauge!("kms_backup_age_seconds").set(age_s);
             let lag = self.lag(&creator.raft.view(), creator.clock.now().0);
-            gauge!("kms_backup_lag_seconds").set(match creator.is_archiver() {
-                true => lag.map_or(f64::INFINITY, |lag| lag.as_secs_f64()),
-                false => 0.0,
-            });
+            let lag_s = lag.map_or(f64::INFINITY, |lag| lag.as_secs_f64());
+            gauge!("kms_backup_lag_seconds").set(if creator.is_archiver() { lag_s } else { 0.0 });
             gauge!("kms_backup_proof_age_seconds")
                 .set(self.proof_age().map_or(f64::INFINITY, |age| age.as_secs_f64()));
             // Only the leader keeps these up to date.
@@ -279,9 +277,10 @@ impl Backups {
     async fn prune_segments_periodically(&self) {
         loop {
             sleep(SEGMENT_PRUNE_INTERVAL).await;
-            if self.creator.is_archiver()
-                && let Err(error) = self.prune_segments().await
-            {
+            if !self.creator.is_archiver() {
+                continue;
+            }
+            if let Err(error) = self.prune_segments().await {
                 tracing::error!(%error, "cannot delete old log segments");
             }
         }
@@ -299,7 +298,8 @@ impl Backups {
     /// Returns the backup of the last successful rehearsal, if older files may be deleted now.
     fn proved(&self) -> Option<Backup> {
         let restored_at = self.creator.raft.view().state.region()?.restored_at;
-        let (clock, log_time) = (&self.creator.clock, self.creator.raft.view().state.log_time());
+        let clock = &self.creator.clock;
+        let log_time = self.creator.raft.view().state.log_time();
         let is_held = clock.remaining_hold(log_time, clock.now()).is_some();
         if is_held || restored_at.is_some_and(|at| clock.now().since_ms(at) < PRUNE_AFTER_RESTORE_MS) {
             return None;

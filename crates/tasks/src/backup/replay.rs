@@ -94,7 +94,8 @@ async fn replay_log(
     else {
         return refused("the archived log can only follow a backup".to_owned());
     };
-    let (base_index, made_at) = (backup.log_index, timestamp(backup.made_at_ms));
+    let base_index = backup.log_index;
+    let made_at = timestamp(backup.made_at_ms);
     if let Some(until) = until.filter(|until| until.is_before_backup(backup)) {
         return refused(format!(
             "the backup of {made_at}, at log index {base_index}, is later than {until}"
@@ -175,7 +176,8 @@ impl Replayer<'_> {
         loop {
             let start = self.verified.0;
             let page = store.segments_after(self.region.incarnation, start).await?;
-            let (mut end, mut chain) = (start, Vec::new());
+            let mut end = start;
+            let mut chain = Vec::new();
             for (segment, _) in &page {
                 if segment.continues(end) {
                     end = segment.last;
@@ -220,7 +222,8 @@ impl Replayer<'_> {
 
     fn apply(&mut self, segment: Segment, file: Download) -> Result<(), Box<dyn std::error::Error>> {
         let reader = Reader::open_segment(file)?;
-        let (head, region) = (reader.head().clone(), &self.region);
+        let head = reader.head().clone();
+        let region = &self.region;
         segment.check(&head)?;
         if head.signing_public != region.signing_public {
             return Err("it is not signed by its region's key".into());

@@ -56,7 +56,9 @@ pub async fn restore(
         seals,
         mut settled,
     } = contents;
-    let (mut state, log_index, members) = (replay.state, replay.last.index, replay.members);
+    let mut state = replay.state;
+    let log_index = replay.last.index;
+    let members = replay.members;
     let survivor = match &origin {
         Origin::Survivor(folder) => Some(folder.as_path()),
         Origin::Backup(_) => {
@@ -129,9 +131,10 @@ fn access_warning(state: &State) -> String {
     let mut lines =
         vec!["Warning: access that was revoked after this state was saved is in force again.".to_owned()];
     lines.extend(state.restored_access().iter().map(|access| {
-        let remedy = match access.corrected_by_peers {
-            true => "peer regions correct that at readmission",
-            false => "check manually",
+        let remedy = if access.corrected_by_peers {
+            "peer regions correct that at readmission"
+        } else {
+            "check manually"
         };
         format!(
             "  {}: {}, which may have been {} since; {remedy}",

@@ -115,7 +115,8 @@ impl Schedule<'_> {
         let is_known = self
             .listed_at
             .is_some_and(|at| at.elapsed() < self.backups.list_interval());
-        let is_requested = std::mem::take(&mut self.is_requested) && self.is_free_to_write();
+        let was_requested = std::mem::take(&mut self.is_requested);
+        let is_requested = was_requested && self.is_free_to_write();
         // A backup that seems due may have been written by another node since the last listing.
         if !is_known || is_requested || self.must_write().await {
             self.find_newest().await.map_err(Failed::List)?;

@@ -43,9 +43,10 @@ pub(super) async fn run(node: Arc<Hierarchy>) {
     loop {
         let state = Arc::clone(&member.node.raft.view().state);
         member.announce_keys(&state);
-        let outcome = match member.has_work(&state) {
-            true => member.work().await,
-            false => Ok(()),
+        let outcome = if member.has_work(&state) {
+            member.work().await
+        } else {
+            Ok(())
         };
         drop(state);
         delay = match outcome {
@@ -74,7 +75,8 @@ impl Member {
     fn announce_keys(&mut self, state: &State) {
         let node = &self.node;
         node.keyring.follow(state);
-        let (current, others) = (node.keyring.root().id(), node.keyring.other_root_ids());
+        let current = node.keyring.root().id();
+        let others = node.keyring.other_root_ids();
         let held = [&[current][..], &others].concat();
         if held != self.announced {
             node.raft
@@ -145,15 +147,16 @@ impl Member {
         self.remove_seals_of(RootKeyId(rotation.old_key)).await?;
         self.on_disk(new, DataFolder::keep_only_root_key).await?;
         self.node.keyring.forget_root(RootKeyId(rotation.old_key));
-        match rotation.destroys {
-            true => self.rewrite_files(rotation).await,
-            false => Ok(()),
+        if rotation.destroys {
+            self.rewrite_files(rotation).await?;
         }
+        Ok(())
     }
 
     /// Returns a root key from memory or from an automatic seal.
     async fn open_key(&self, id: RootId) -> Result<Arc<RootKey>, OperationError> {
-        let (node, id) = (&self.node, RootKeyId(id));
+        let node = &self.node;
+        let id = RootKeyId(id);
         if node.keyring.root_with_id(id).is_none() {
             let opened = node.seals.store().open_automatic(Some(id)).await;
             opened.keys.into_iter().for_each(|key| node.keyring.add_root(key));
@@ -211,16 +214,12 @@ impl Member {
             self.check_turn(old, rotation).await?;
             self.replace_seal(old, &new, rotation.committed).await?;
         }
-        match node
-            .seals
-            .list()
-            .await?
-            .iter()
-            .any(|seal| seal.root_key == new.id())
-        {
-            true => Ok(new),
-            false => Err(conflict("it has no seal that could hold the new root key")),
+
+        let seals = node.seals.list().await?;
+        if !seals.iter().any(|seal| seal.root_key == new.id()) {
+            return Err(conflict("it has no seal that could hold the new root key"));
         }
+        Ok(new)
     }
 
     /// Fails if replacing `old` would generate a key pair before the members with lower ids have finished.
@@ -247,13 +246,13 @@ impl Member {
     async fn replace_seal(&self, old: &Seal, new: &RootKey, committed: bool) -> Result<(), OperationError> {
         if !old.provider().is_automatic() {
             // After the commit, such a seal opens only the old key and is simply erased.
-            return match committed {
-                true => Ok(()),
-                false => Err(conflict(format!(
-                    "its {old} is missing on the node that began the rotation: cancel the rotation, and add \
-                     that seal to every node or remove it"
-                ))),
-            };
+            if committed {
+                return Ok(());
+            }
+            return Err(conflict(format!(
+                "its {old} is missing on the node that began the rotation: cancel the rotation, and add \
+                 that seal to every node or remove it"
+            )));
         }
         let state = Arc::clone(&self.node.raft.view().state);
         let is_own_key = |arn: &str| is_key_of(&state, arn);
@@ -304,9 +303,9 @@ impl Member {
         let root_key = current.id();
         self.on_disk(current, DataFolder::keep_only_root_key).await?;
         tracing::info!(%root_key, "only the current root key opens the data folder");
-        cancelled
-            .iter()
-            .for_each(|id| self.node.keyring.forget_root(RootKeyId(*id)));
+        for id in cancelled {
+            self.node.keyring.forget_root(RootKeyId(*id));
+        }
         self.cleaned_up = last_rotations(state);
         Ok(())
     }
@@ -371,7 +370,8 @@ fn cancelled_keys(state: &State) -> &[RootId] {
 /// Whether `arn` names a key of this region, which cannot seal the region's own root key.
 fn is_key_of(state: &State, arn: &str) -> bool {
     arn.parse::<kms_domain::vocabulary::KeyArn>().is_ok_and(|arn| {
-        let (account, key_id) = (arn.account, arn.key_id);
+        let account = arn.account;
+        let key_id = arn.key_id;
         state.region().is_some_and(|region| region.name == arn.region)
             && state
                 .key(&kms_domain::model::key::KeyName { account, key_id })

@@ -52,7 +52,8 @@ async fn rewrap_all(node: &Hierarchy) -> Result<usize, OperationError> {
     .await?;
     let mut damaged = 0;
     while !remaining.is_empty() && node.raft.is_leader() {
-        let (keyring, view) = (Arc::clone(&node.keyring), node.raft.view());
+        let keyring = Arc::clone(&node.keyring);
+        let view = node.raft.view();
         let batch;
         (batch, remaining) =
             blocking(move || (next_batch(&keyring, &view.state, &mut remaining), remaining)).await?;
@@ -75,7 +76,8 @@ struct Batch {
 /// Takes rows from `remaining` until a command is full. A damaged row is left as it is, so that its wrapping
 /// key stays and the other rows are not held up.
 fn next_batch(keyring: &Keyring, state: &State, remaining: &mut Vec<RowKey>) -> Batch {
-    let (mut batch, mut bytes) = (Batch::default(), 0);
+    let mut batch = Batch::default();
+    let mut bytes = 0;
     while batch.rows.len() < ROWS_PER_COMMAND_MAX
         && bytes < ROW_BYTES_PER_COMMAND
         && let Some(key) = remaining.pop()

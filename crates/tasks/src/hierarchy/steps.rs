@@ -56,7 +56,8 @@ fn root_key_step(node: &Hierarchy, state: &State) -> Result<Option<HierarchyChan
     let Some(rotation) = state.root_key_rotation() else {
         return Ok(None);
     };
-    let (new_key, members) = (rotation.new_key, node.raft.member_ids());
+    let new_key = rotation.new_key;
+    let members = node.raft.member_ids();
     if !rotation.unconfirmed_seals.is_empty() || !members.iter().all(|id| rotation.is_done(*id)) {
         return Ok(None);
     }

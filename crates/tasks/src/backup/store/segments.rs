@@ -29,12 +29,11 @@ impl Segment {
     /// Checks that a file's header agrees with its name.
     pub(crate) fn check(&self, head: &Head) -> Result<(), Damage> {
         let first = head.segment.as_ref().map(|segment| segment.first_index);
-        match head.incarnation == self.incarnation.0
-            && (first, head.log_index) == (Some(self.first), self.last)
-        {
-            true => Ok(()),
-            false => Err(Damage::OtherSegment),
+        let has_same_entries = first == Some(self.first) && head.log_index == self.last;
+        if head.incarnation != self.incarnation.0 || !has_same_entries {
+            return Err(Damage::OtherSegment);
         }
+        Ok(())
     }
 
     fn name(&self) -> String {
@@ -71,7 +70,8 @@ impl BackupStore {
     ) -> Result<Vec<(Segment, Entry)>, StoreError> {
         let folder = format!("{}/{incarnation}", self.log_folder());
         // A dot sorts after the hyphen in a name.
-        let (mut after, mut segments) = (format!("{index:020}."), Vec::new());
+        let mut after = format!("{index:020}.");
+        let mut segments = Vec::new();
         while segments.len() < SEGMENTS_PER_PAGE_MAX {
             let entries = self
                 .store
