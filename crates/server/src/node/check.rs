@@ -23,9 +23,10 @@ fn check_seals(config: &Config, found: &mut Findings) -> Result<(), Box<dyn std:
     let seals = offline::seals_of(config).list().unwrap_or_default();
     if opened.keys.is_empty() {
         found.problems.extend(failures);
-        let reason = match seals.is_empty() {
-            true => "it has no seals yet",
-            false => "no automatic seal opens",
+        let reason = if seals.is_empty() {
+            "it has no seals yet"
+        } else {
+            "no automatic seal opens"
         };
         found
             .warnings

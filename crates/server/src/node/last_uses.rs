@@ -51,7 +51,8 @@ impl LastUseFlusher {
     }
 
     async fn flush(&self) {
-        let (pending, state) = (&self.pending, Arc::clone(&self.raft.view().state));
+        let pending = &self.pending;
+        let state = Arc::clone(&self.raft.view().state);
         if !state.has_level(LAST_USE_LEVEL) {
             return;
         }

@@ -330,7 +330,8 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         .add_service(TransferService::server(running.hierarchy()))
         .add_service(SharingService::server(running.backups.clone()))
         .add_service(usage);
-    let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
+    let cluster = running.config.cluster.clone();
+    let own_region = running.config.region.clone();
     // Only the region is checked here. Each call checks the node id against the membership, because a removed
     // node keeps its certificate.
     let identify: Identify<_> = Arc::new(move |_, chain, _| {
@@ -379,7 +380,8 @@ async fn replication(
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });
     let routes = standard_routes(REPLICATION, &[], &running.readiness).add_service(receiver);
-    let (cluster, own_region) = (running.config.cluster.clone(), running.config.region.clone());
+    let cluster = running.config.cluster.clone();
+    let own_region = running.config.region.clone();
     // Each call checks against the state that the region is paired, and that its pinned CA issued the
     // certificate.
     let identify: Identify<_> = Arc::new(move |tls, chain, _| {

@@ -36,11 +36,12 @@ pub(super) async fn follow(
     loop {
         let reads_succeed = *reads.borrow_and_update() == ReadHealth::Working;
         let view = Arc::clone(&views.borrow_and_update());
-        let root_key_check = match root_key_verified {
-            true => Ok(()),
-            false => keyring
+        let root_key_check = if root_key_verified {
+            Ok(())
+        } else {
+            keyring
                 .check_root_key(&view.state)
-                .map_err(|error| error.to_string()),
+                .map_err(|error| error.to_string())
         };
         root_key_verified = root_key_check.is_ok();
         let conditions = Conditions {

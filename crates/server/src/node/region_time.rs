@@ -22,7 +22,8 @@ pub(super) fn follow(raft: Node, clock: Clock) -> watch::Receiver<Option<String>
     let unchecked = "this node has just started, and has not compared its clock with the others yet";
     let (problem, receiver) = watch::channel(Some(unchecked.to_owned()));
     tokio::spawn(async move {
-        let (mut reads, mut was_off) = (raft.watch_read_health(), false);
+        let mut reads = raft.watch_read_health();
+        let mut was_off = false;
         loop {
             let had_quorum = raft.has_quorum();
             let found = compare(&raft, &clock).await;
@@ -40,8 +41,12 @@ pub(super) fn follow(raft: Node, clock: Clock) -> watch::Receiver<Option<String>
 async fn compare(raft: &Node, clock: &Clock) -> Option<String> {
     let requested_at = Instant::now();
     // If no majority responds or the clocks disagree, the previous region time stays in effect.
-    let readings = raft.clocks((requested_at + READINGS_TIMEOUT).into()).await.ok();
-    let agreed = agreed_time(readings.filter(|_| requested_at.elapsed() <= READINGS_TIMEOUT)?);
+    let readings = raft.clocks((requested_at + READINGS_TIMEOUT).into()).await.ok()?;
+    if requested_at.elapsed() > READINGS_TIMEOUT {
+        return None;
+    }
+
+    let agreed = agreed_time(readings);
     clock.set_disputed(agreed.is_none());
     let (time, preferred) = agreed?;
     clock.set_region_time(time, requested_at, raft.view().state.log_time());

@@ -112,7 +112,8 @@ impl Sealed<'_> {
 
     /// Serves as a sealed node until there are root keys to try, and frees the listeners' addresses again.
     async fn serve_until_keys_open(&self) -> Result<(Vec<Seal>, Vec<RootKey>), NodeError> {
-        let (seals, calls) = (Arc::clone(&self.seals), Arc::clone(&self.calls));
+        let seals = Arc::clone(&self.seals);
+        let calls = Arc::clone(&self.calls);
         let service = |others| SealedService::new(self.config, self.tls.clone(), seals, calls, others);
         let listeners = SealedListeners::open(self.config, self.tls, self.recorder, service).await?;
         tracing::warn!("the node is sealed; see docs/runbooks/sealed-node.md");

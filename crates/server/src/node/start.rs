@@ -135,7 +135,9 @@ pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
 
 /// Opens the data folder, or formats it if it is new. Both can take long, so they run on a blocking thread.
 pub(super) async fn open_disk(config: &Config, keyring: &Arc<Keyring>) -> Result<Arc<DataFolder>, NodeError> {
-    let (path, identity, keyring) = (config.data_dir.clone(), owner(config), Arc::clone(keyring));
+    let path = config.data_dir.clone();
+    let identity = owner(config);
+    let keyring = Arc::clone(keyring);
     let opened = tokio::task::spawn_blocking(move || {
         DataFolder::open_or_format(&path, &identity, &*keyring, log_options(&path))
     });
@@ -213,7 +215,9 @@ fn start_key_stores(
 
 /// Opens or creates the audit trail. This reads files, so it runs on a blocking thread.
 async fn open_trail(config: &Config, disk: &Arc<DataFolder>, clock: &Clock) -> Result<TrailFiles, NodeError> {
-    let (config, disk, clock) = (config.clone(), Arc::clone(disk), clock.clone());
+    let config = config.clone();
+    let disk = Arc::clone(disk);
+    let clock = clock.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let calls = |folder: &Path| Arc::new(NodeDisk::new(folder)) as _;
         Ok(TrailFiles::open(&config, &disk, &clock, calls)?)

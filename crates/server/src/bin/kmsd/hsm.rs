@@ -76,9 +76,10 @@ impl Prepare {
             "not every HSM is prepared: {}",
             failures.join("; ")
         );
-        let protection = match trusted {
-            true => "is trusted: copying it to another HSM needs the security officer",
-            false => "is not trusted: anyone with the PIN can export it",
+        let protection = if trusted {
+            "is trusted: copying it to another HSM needs the security officer"
+        } else {
+            "is not trusted: anyone with the PIN can export it"
         };
         writeln!(
             out,
@@ -106,9 +107,11 @@ impl Prepare {
     fn read_officer_pins(&self, cluster: &ClusterConfig) -> anyhow::Result<OfficerPins> {
         let members = || cluster.members.iter().map(|member| member.name.clone());
         let mut pins = OfficerPins::new();
-        for member in members().filter(|_| self.officer) {
-            let pin = read_pin(&format!("Security officer's PIN of {member}"), None)?;
-            pins.insert(member, pin);
+        if self.officer {
+            for member in members() {
+                let pin = read_pin(&format!("Security officer's PIN of {member}"), None)?;
+                pins.insert(member, pin);
+            }
         }
         for argument in &self.officer_pin_file {
             match argument

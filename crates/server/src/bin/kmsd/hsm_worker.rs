@@ -24,10 +24,12 @@ impl HsmWorker {
     /// Serves until standard input is closed, which includes the death of the parent.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         anyhow::ensure!(!io::stdin().is_terminal(), "only kmsd itself runs this command");
-        memory::protect_worker(match self.development {
-            true => Mode::Development,
-            false => Mode::Production,
-        })?;
+        let mode = if self.development {
+            Mode::Development
+        } else {
+            Mode::Production
+        };
+        memory::protect_worker(mode)?;
         // Without a name, `ps` would show "exe".
         nix::sys::prctl::set_name(c"kmsd-hsm-worker")?;
         // A service manager may signal all of a node's processes, and the node needs its workers to drain.

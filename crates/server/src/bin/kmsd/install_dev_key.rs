@@ -55,7 +55,9 @@ impl InstallDevKey {
         kms_local_cluster::dev::FixedAccessKey::new(self.access_key_id.as_str(), &secret)?;
         let secret = SecretBytes::copy_of(secret.as_bytes());
         let opened = offline::open_automatic(&config)?;
-        if let Some(failure) = opened.failures.first().filter(|_| opened.keys.is_empty()) {
+        if opened.keys.is_empty()
+            && let Some(failure) = opened.failures.first()
+        {
             anyhow::bail!("{failure}");
         }
         let keyring = offline::keyring_of(opened.keys)?;

@@ -78,10 +78,8 @@ fn describe(replayed: &Replayed, until: Option<Until>) -> String {
     )];
     let materials = &replayed.discarded_materials;
     if let Some(until) = until {
-        let (entries, materials) = (
-            entries(replayed.discarded_entries),
-            count(materials.len(), "key material"),
-        );
+        let entries = entries(replayed.discarded_entries);
+        let materials = count(materials.len(), "key material");
         lines.push(format!("Stopping at {until} discards {entries} and {materials}."));
     }
     if !materials.is_empty() {

@@ -212,14 +212,15 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
         count(keys, "key"),
         node_id + 1
     )?;
-    match has_peers {
-        false => writeln!(out, "  kmsctl --context {region} region unfence")?,
-        true => writeln!(
+    if has_peers {
+        writeln!(
             out,
             "  kmsctl --context OTHER region pair --with {region} --mutual    # in every other region\n  kmsctl \
              --context OTHER disaster readmit {region}    # in one of them\nIf all regions were restored, run \
              `kmsctl council refound` in one region instead of `disaster readmit`."
-        )?,
+        )?;
+    } else {
+        writeln!(out, "  kmsctl --context {region} region unfence")?;
     }
     writeln!(out, "\n{access_warning}")?;
     Ok(())
@@ -275,7 +276,8 @@ impl VerifyBackup {
             }
         }
         contents.verify_secrets()?;
-        let (state, root_key) = (contents.state(), contents.root_key());
+        let state = contents.state();
+        let root_key = contents.root_key();
         writeln!(
             std::io::stdout(),
             "{location} is intact: decrypted {} and {} with root key {root_key}{replayed}",

@@ -153,7 +153,8 @@ impl Init {
         planned: Vec<(SealName, Settings)>,
         root: &RootKey,
     ) -> anyhow::Result<()> {
-        let (mut created, mut sets) = (Vec::new(), Vec::new());
+        let mut created = Vec::new();
+        let mut sets = Vec::new();
         for (name, settings) in planned {
             let label = format!("{} seal \"{name}\"", settings.provider());
             let seal = match settings {
@@ -195,7 +196,8 @@ impl Init {
 
     fn deliver(&self, config: &Config, label: &str, shares: &[Share]) -> anyhow::Result<()> {
         let mut out = std::io::stdout().lock();
-        let (cluster, region) = (config.cluster.as_str(), config.region.as_str());
+        let cluster = config.cluster.as_str();
+        let region = config.region.as_str();
         let needed = shares.first().map_or(0, Share::threshold);
         writeln!(
             out,

@@ -30,7 +30,8 @@ pub(super) fn read_gauges(node: &MetricSources) {
     read_audit(&node.audit);
     read_disk(node);
 
-    let (view, now) = (node.raft.view(), node.clock.now());
+    let view = node.raft.view();
+    let now = node.clock.now();
     read_outbox(&view.state, now);
     gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
 }
@@ -169,7 +170,9 @@ fn read_disk(node: &MetricSources) {
 
 /// Sets the replication gauges. This scans the whole outbox, which grows large while a peer region is down.
 fn read_outbox(state: &State, now: Timestamp) {
-    let (mut lag_ms, mut excluded, mut blocked) = (0, 0, BTreeSet::new());
+    let mut lag_ms = 0;
+    let mut excluded = 0;
+    let mut blocked = BTreeSet::new();
     for row in state.peers().flat_map(|peer| state.outbox_of(&peer.name, None)) {
         lag_ms = now.since_ms(row.since).max(lag_ms);
 

@@ -43,7 +43,8 @@ impl SealedListeners {
         recorder: &PrometheusHandle,
         service: impl FnOnce(grpc::Router) -> SealedService,
     ) -> Result<Self, NodeError> {
-        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
+        let mut tasks = JoinSet::new();
+        let stop = CancellationToken::new();
         // The default readiness is "not serving".
         let routes = standard_routes(SERVICE_NAME, FILE_DESCRIPTOR_SET, &Readiness::default());
         let admin = Arc::new(service(grpc::Router::new(routes)));

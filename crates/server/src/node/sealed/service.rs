@@ -74,7 +74,8 @@ impl SealedService {
 
     /// Returns the error for a call that needs the root key. Clients then try another node.
     fn sealed_error(&self) -> Status {
-        let (node, reason) = (self.identity.node_id, self.seals.sealed_reason());
+        let node = self.identity.node_id;
+        let reason = self.seals.sealed_reason();
         status(&OperationError::Unavailable(format!("node {node} is {reason}")))
     }
 
@@ -91,7 +92,9 @@ impl SealedService {
         R: Message + SecretFields + Serialize + 'static,
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
-        let (seals, calls, operator) = (Arc::clone(&self.seals), Arc::clone(&self.calls), operator.clone());
+        let seals = Arc::clone(&self.seals);
+        let calls = Arc::clone(&self.calls);
+        let operator = operator.clone();
         with_message(request, move |_, request| async move {
             let task = tokio::spawn(async move {
                 let result = async move { handler(seals, request?).await }.await;
