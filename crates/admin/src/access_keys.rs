@@ -29,6 +29,7 @@ impl AdminCall {
                 );
             }
         };
+
         let new_key = NewAccessKey::new(&self.keyring);
         let decide = |allowed: &Authorized| {
             let user = match request.existing_user {
@@ -47,6 +48,7 @@ impl AdminCall {
             Ok(decided.wrapped_under(wrapping_key))
         };
         let changed = self.change(&request, decide).await?;
+
         let id = new_key.id;
         let secret = new_key.into_secret(&changed.reply)?;
         let user = changed.state().access_key(&id).and_then(|row| row.user);

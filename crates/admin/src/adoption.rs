@@ -55,11 +55,13 @@ impl AdminCall {
         let state = &self.view_after_first_heartbeats().await?.state;
         self.check_can_adopt(state, &request)?;
         let elsewhere = self.keys_elsewhere(state, &request).await?;
+
         let context = Context {
             services: Arc::clone(&self.service.services),
             ..self.call.context.clone()
         };
         let checker = &PolicyChecker::new(state, &context, &[]).for_adoption();
+
         let mut response = v1::AdoptKeysResponse {
             plan_digest: plan_digest(&request)?,
             ..Default::default()
@@ -78,6 +80,7 @@ impl AdminCall {
                 checker,
                 is_development: request.development,
             };
+
             match candidate.examine(&elsewhere) {
                 Err(OperationError::Kms(error @ KmsError::DependencyTimeout(_))) => return Err(error.into()),
                 Err(error) => response.rejected.push(remark(error.to_string())),
@@ -94,6 +97,7 @@ impl AdminCall {
                 }
             }
         }
+
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         for key in adopted {
             self.replication.await_partners(Some(key), deadline).await;

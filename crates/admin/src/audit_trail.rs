@@ -60,6 +60,7 @@ impl AdminCall {
         if !(1..=EVENTS_MAX).contains(&limit) {
             return Err(KmsError::Validation(format!("limit must be between 1 and {EVENTS_MAX}")).into());
         }
+
         let markers = kms_service::marker::Markers::for_operators(&self.keyring)?;
         let position = match &request.marker {
             None => Position::now(self.clock.now()),
@@ -68,11 +69,13 @@ impl AdminCall {
                 Position::from_text(&text).ok_or(KmsError::InvalidMarker)?
             }
         };
+
         let mut filter = request.filter.unwrap_or_default();
         // Use this node's own state, because a search must also work without a quorum.
         let alias_target = alias_target(&self.raft.view().state, &filter)?;
         filter.resource = alias_target.clone().or(filter.resource);
         let page = self.audit.search_region(&filter, &position, limit).await;
+
         let events = page.events.into_iter().map(|(node_id, line)| v1::AuditEvent {
             node_id,
             record: line.text,

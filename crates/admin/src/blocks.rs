@@ -29,6 +29,7 @@ impl AdminCall {
             )
             .into());
         }
+
         let operator = self.operator();
         let since = self.clock.now();
         let is_shared = |state: &State| request.all_regions && state.has_level(SHARED_REVOCATIONS_LEVEL);
@@ -47,6 +48,7 @@ impl AdminCall {
                 Command::BlockIdentity(Box::new(block)),
             ))
         };
+
         let changed = self.change(&request, decide).await?;
         let is_shared = is_shared(changed.state());
         drop(changed);
@@ -56,6 +58,7 @@ impl AdminCall {
             reason,
             "blocked an identity in this region"
         );
+
         let missing = self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
         Ok(v1::BlockIdentityResponse {
             peers_without_copy: missing.iter().map(ToString::to_string).collect(),

@@ -54,6 +54,7 @@ impl AdminCall {
         if self.config.admin.approvals {
             self.check_store_has_no_backup().await?;
         }
+
         let now = self.clock.now();
         let mut first =
             self.keyring
@@ -61,9 +62,11 @@ impl AdminCall {
         first.is_witness = self.config.witness;
         let incarnation = first.incarnation;
         let wrapping_key = first.wrapping_key.id;
+
         let proposal = Proposal::internal(now, Command::Bootstrap(first));
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
         self.raft.bootstrap(&members, &proposal, deadline).await?.reply?;
+
         Ok(v1::BootstrapResponse {
             cluster: self.config.cluster.clone(),
             incarnation: incarnation.to_string(),

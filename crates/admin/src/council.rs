@@ -83,6 +83,7 @@ impl AdminCall {
     ) -> Result<v1::DismissFromCouncilResponse, OperationError> {
         let region = region_name(&request.region)?;
         self.check_leaves_no_orphans(&region).await?;
+
         let view = self.view().await?;
         let subject = format!("dismiss-{region}");
         let glass = self.evaluate_break_glass(&view.state, &subject, request.break_glass.as_deref());
@@ -93,8 +94,10 @@ impl AdminCall {
                 approval: Some(approval),
             });
         }
+
         self.check_dismisses_no_reachable_region(&view.state, &glass)
             .map_err(council_error)?;
+
         self.decide_by(&request.reason, &glass, |state| {
             let members = current_members(state)?;
             // Without a majority, dismiss all lost regions at once: they could not vote on the next
@@ -114,6 +117,7 @@ impl AdminCall {
             Ok((left.len() < members.len()).then_some(left))
         })
         .await?;
+
         let council = Some(self.council().await?);
         Ok(v1::DismissFromCouncilResponse {
             council,
@@ -203,6 +207,7 @@ impl AdminCall {
         let members = state.council();
         let next = state.newest_resolution().map_or(0, |newest| newest.number) + 1;
         let voted = state.ballot(next).and_then(|ballot| ballot.voted.as_ref());
+
         let mut council = v1::Council {
             members: members
                 .iter()
@@ -212,6 +217,7 @@ impl AdminCall {
             unfinished: voted.map(|voted| describe_motion(&voted.motion)),
             ..Default::default()
         };
+
         if let Some(newest) = state.newest_resolution() {
             council.resolution = newest.number;
             council.reason.clone_from(&newest.motion.reason);

@@ -40,6 +40,7 @@ impl AdminCall {
                 "node {node_id} has no [backup] section in its configuration; add one, or use --out FILE"
             ))
         })?;
+
         // A node that lags must not mistake the region for an unfenced one.
         self.view().await?;
         let creator = BackupCreator::new(&self.raft, &self.keyring, self.seals.store(), &self.clock);
@@ -48,6 +49,7 @@ impl AdminCall {
                           stored backup; use --out FILE";
             return Err(KmsError::UnsupportedOperation(reason.to_owned()).into());
         }
+
         let storing = tokio::spawn(Box::pin(async move {
             let written = backups.write_checked().await;
             let written =
@@ -62,6 +64,7 @@ impl AdminCall {
                     .map(|error| format!("older backups were kept: {error}")),
             })
         }));
+
         match tokio::time::timeout(TRANSFER_TIMEOUT, storing).await {
             Ok(Ok(Ok(response))) => Ok(response),
             Ok(Ok(Err(error))) => Err(KmsError::DependencyTimeout(format!(

@@ -112,6 +112,7 @@ impl<T> Page<T> {
         let after: Option<I> = marker
             .map(|marker| marker.parse().map_err(|_| KmsError::InvalidMarker))
             .transpose()?;
+
         let mut rows = rows_after(after).peekable();
         let limit = usize::try_from(limit).unwrap_or_default();
         let mut entries = Vec::new();
@@ -122,6 +123,7 @@ impl<T> Page<T> {
             last = Some(id_of(&row).to_string());
             entries.push(entry(row));
         }
+
         let has_more = last.is_some() && rows.peek().is_some();
         let next_marker = if has_more { last } else { None };
         Ok(Self { entries, next_marker })

@@ -131,6 +131,7 @@ impl AdminCall {
                 "this node has no seal of the current root key: see `kmsctl seal status`",
             ));
         }
+
         let store = self.seals.store();
         let mut created = Vec::new();
         let mut all_shares = Vec::new();
@@ -153,6 +154,7 @@ impl AdminCall {
                 );
             }
         }
+
         match passphrases.keys().next() {
             Some(name) => Err(invalid(format!("this node has no passphrase seal {name:?}"))),
             None => Ok((created, all_shares)),
@@ -183,6 +185,7 @@ impl AdminCall {
         let has_secret = !shares.is_empty() || passphrase.is_some();
         let file = request.root_key_file.map(Zeroizing::new);
         let secret = secret(has_secret.then_some(v1::SealSecret { shares, passphrase }))?;
+
         let view = self.view().await?;
         let rotation = view.state.root_key_rotation().ok_or_else(no_rotation)?;
         let (new, seals) = match (secret, file) {
@@ -193,6 +196,7 @@ impl AdminCall {
             }
             _ => return Err(invalid("set exactly one of shares, passphrase and root_key_file")),
         };
+
         self.keyring.add_root(new);
         let new_key = rotation.new_key;
         self.hierarchy_step(HierarchyChange::ConfirmRootKey(ConfirmRootKey { new_key, seals }))

@@ -73,6 +73,7 @@ impl AdminCall {
             );
             return Err(KmsError::Validation(text).into());
         }
+
         let decide = |allowed: &Authorized| {
             let region = allowed.state().region().map(|region| &region.name);
             let owner = allowed.state().key(&key).and_then(|key| key.owner());

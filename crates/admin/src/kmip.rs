@@ -30,6 +30,7 @@ impl AdminCall {
         if request.name.is_empty() {
             return Err(KmsError::Validation("name: must not be empty".into()).into());
         }
+
         let view = self.view().await?;
         let name = KeyName {
             account: active_account(&view.state, request.account_id.as_deref())?,
@@ -39,6 +40,7 @@ impl AdminCall {
         let new = self
             .new_kmip_key(&scope, &request)
             .map_err(|failure| KmsError::Validation(failure.message))?;
+
         let creation = Box::pin(
             self.service
                 .create_kmip_object(&*self.call, name, &new, |authorizer| {
@@ -53,6 +55,7 @@ impl AdminCall {
                     "the object was not confirmed in time; see `kmsctl kmip list`".into(),
                 )
             })??;
+
         let object = self.current_kmip_object(created)?;
         // The service recognizes a repeated request by its id alone.
         if object.scope != request.scope || !object.names.contains(&request.name) {
@@ -119,14 +122,17 @@ impl AdminCall {
         let key = find(&view.state, &request.id)?;
         let mut dropped_names = self.current_kmip_object(key)?.names;
         if request.activate {
+            // Fail before anything has changed, if the object cannot be activated.
             reactivation(&view.state, key, self.clock.now())?;
         }
+
         if !request.activate || view.state.key(&key).is_some_and(|key| key.deletion.is_some()) {
             let changed = self.command(&request, Command::RecoverKmipObject(key)).await?;
             self.service
                 .confirm_kmip_change(&*self.call, key, &changed)
                 .await?;
         }
+
         if request.activate {
             let changed = self
                 .step(|allowed| {
@@ -140,6 +146,7 @@ impl AdminCall {
                 .confirm_kmip_change(&*self.call, key, &changed)
                 .await?;
         }
+
         let object = self.current_kmip_object(key)?;
         dropped_names.retain(|name| !object.names.contains(name));
         Ok(v1::RecoverKmipObjectResponse {

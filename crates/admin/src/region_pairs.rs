@@ -87,6 +87,7 @@ fn peer_region(
     if !(1..=ENDPOINTS_MAX).contains(&endpoints.len()) {
         return Err(invalid(format!("pairing needs 1 to {ENDPOINTS_MAX} endpoints")));
     }
+
     let sealing = identity
         .sealing_key
         .as_ref()
@@ -96,6 +97,7 @@ fn peer_region(
             "identity.sealing_key.suite is not supported by this version",
         ));
     }
+
     let owner = RegionIncarnation {
         region: identity
             .name
@@ -108,6 +110,7 @@ fn peer_region(
     };
     let signing_public = bytes_32("identity.signing_public_key", &identity.signing_public_key)?;
     let valid_until = verify_hpke_key(cluster, now, &owner, signing_public, sealing)?;
+
     Ok(PeerRegion {
         name: owner.region,
         incarnation: owner.incarnation,

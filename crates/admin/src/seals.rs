@@ -62,12 +62,14 @@ impl AdminCall {
     ) -> Result<v1::CreateSealResponse, OperationError> {
         let passphrase = request.passphrase.map(Zeroizing::new);
         let name: SealName = request.name.parse().map_err(refusal)?;
+
         self.prepare_seal_change().await?;
         self.seals.check_new_secrets()?;
         self.check_name_is_not_configured(&name)?;
         if self.find_seal(&name).await?.is_some() {
             return Err(conflict(format!("a seal named \"{name}\" already exists")));
         }
+
         let store = self.seals.store();
         let root = self.sealed_key()?;
         let created = match (request.threshold, request.share_count, passphrase) {
@@ -82,6 +84,7 @@ impl AdminCall {
             _ => return Err(invalid("set either share_count and threshold, or passphrase")),
         };
         let (seal, shares) = created.map_err(refusal)?;
+
         Ok(v1::CreateSealResponse {
             seals: kms_seal::encode_seals(&[seal]),
             shares: shares.iter().map(|share| share.to_text().to_string()).collect(),
@@ -194,6 +197,7 @@ impl AdminCall {
         let name: SealName = request.name.parse().map_err(refusal)?;
         let _changing = self.seals.lock().await;
         self.prepare_seal_change().await?;
+
         let (named, others): (Vec<Seal>, Vec<Seal>) = self
             .own_seals()
             .await?
@@ -205,10 +209,12 @@ impl AdminCall {
             }
             return Ok(v1::RemoveSealResponse { removed: false });
         };
+
         self.check_another_seal_opens(&name, others.clone()).await?;
         if !request.compromised {
             Box::pin(self.await_backup_opened_by(&name, others)).await?;
         }
+
         if !request.dry_run {
             let removing = self
                 .seals
@@ -313,6 +319,7 @@ impl AdminCall {
         let secret = secret(request.secret)?;
         let name: SealName = request.name.parse().map_err(refusal)?;
         self.seals.reconfigure().await?;
+
         let missing = || {
             let config = self.seals.store().config();
             let file = config.files().find(|(entry, _)| **entry == name);
@@ -331,6 +338,7 @@ impl AdminCall {
                 seal.provider()
             )));
         }
+
         self.seals.test(&seal, secret.as_ref()).await?;
         Ok(v1::TestSealResponse {})
     }

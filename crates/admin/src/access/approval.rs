@@ -179,6 +179,7 @@ impl AdminCall {
                 region.escape_debug().collect::<String>()
             )));
         }
+
         let subject = URL_SAFE_NO_PAD.decode(subject).map_err(|_| invalid_code())?;
         let subject = String::from_utf8(subject).map_err(|_| invalid_code())?;
         let tokens = Tokens::new(&self.keyring, &self.raft.view().state, subject)?;
@@ -188,6 +189,7 @@ impl AdminCall {
                 "{requester} made this request, so another operator must approve it"
             )));
         }
+
         let mut response = v1::ApproveResponse {
             requester: requester.clone(),
             region: own.to_string(),

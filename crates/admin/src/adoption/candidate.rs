@@ -52,6 +52,7 @@ impl Candidate<'_> {
         let is_replica = self.is_replica(name)?;
         let spec = parse_field("key_spec", &key.key_spec)?;
         let chosen = self.chosen_material(name, spec)?;
+
         match (state.adoption(&name), state.key(&name)) {
             (Some(_), None) => return Ok(Verdict::Deleted),
             (Some(_), Some(held)) if state.is_partner_copy(held) => {
@@ -65,10 +66,12 @@ impl Candidate<'_> {
             }
             _ => {}
         }
+
         let (policy, mut warnings) = self.policy(name.account)?;
         if state.region().is_some_and(|region| region.restored_at.is_some()) {
             warnings.push(RESTORED.to_owned());
         }
+
         if is_replica && state.key(&name).is_none() {
             return Ok(Verdict::AwaitsPrimary);
         }
@@ -77,6 +80,7 @@ impl Candidate<'_> {
                 "{region} has or had a key with this id, and a second adoption would give it other material"
             )));
         }
+
         let origin = parse_field("origin", &key.origin)?;
         let command = AdoptKey {
             key: CreateKey {
@@ -108,6 +112,7 @@ impl Candidate<'_> {
             replicas: self.replicas()?,
             is_replica,
         };
+
         state.check_adoption(&command)?;
         Ok(Verdict::Adopt(Box::new(command), warnings))
     }

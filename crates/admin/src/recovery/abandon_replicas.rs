@@ -25,12 +25,14 @@ impl AdminCall {
         if !request.although_it_answers {
             self.check_is_unreachable(&region)?;
         }
+
         let has_replica = |key: &&Arc<Key>| {
             let copy = key.multi_region.as_ref();
             !key.is_replica() && copy.is_some_and(|copy| copy.replicas.contains_key(&region))
         };
         let others = || state.keys().filter(has_replica).collect();
         let keys = KeySelection::of(state, request.key.as_deref(), others)?;
+
         let check = |key: &Key| state.check_abandonment(key, &region);
         let command = |keys| {
             let region = region.clone();

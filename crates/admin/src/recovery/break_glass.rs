@@ -74,12 +74,15 @@ impl AdminCall {
                  `kmsctl region raise-feature-level`"
             ));
         }
+
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let subject = format!("{newest}/{subject}");
         let markers = match signer(&self.keyring, state) {
             Ok(markers) => markers,
             Err(error) => return refuse(error.to_string()),
         };
+
+        // The first operator passes no approval, and receives one for the second operator.
         if given.is_empty() {
             let approval = Approval {
                 at: self.clock.now(),
@@ -88,6 +91,7 @@ impl AdminCall {
             };
             return Ok(BreakGlass::Approval(approval.encode(&markers)));
         }
+
         let approval = Approval::decode(&markers, given).filter(|approval| approval.subject == subject);
         let Some(approval) = approval else {
             return refuse(

@@ -21,9 +21,11 @@ impl AdminCall {
         let region = region_name(&request.region)?;
         let view = self.view().await?;
         let state = &view.state;
+
         let waits = |key: &&Arc<Key>| rotation_blocked_by(state, &key.name).contains(&region);
         let others = || state.keys().filter(waits).collect();
         let keys = KeySelection::of(state, request.key.as_deref(), others)?;
+
         let check = |key: &Key| state.check_exclusion(key, &region);
         let command = |keys| {
             let region = region.clone();

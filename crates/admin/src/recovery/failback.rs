@@ -34,6 +34,7 @@ impl AdminCall {
         let region = region_name(&request.region)?;
         let after = request.marker.as_deref();
         let after: Option<KeyName> = after.map(|marker| parse_field("marker", marker)).transpose()?;
+
         let view = self.view_after_first_heartbeats().await?;
         if view.state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
@@ -43,6 +44,7 @@ impl AdminCall {
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());
         }
+
         let keys: Vec<KeyName> = view
             .state
             .replicable_keys(after)
@@ -51,12 +53,14 @@ impl AdminCall {
             .take(KEYS_PER_CALL)
             .collect();
         let next_marker = (keys.len() == KEYS_PER_CALL).then(|| keys.last().map(ToString::to_string));
+
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
         let (begun, refused) = self.begin_moves(new, &region).await;
         let mut awaited = earlier.clone();
         awaited.extend(begun);
+
         let view = self.await_moves(&awaited, &region).await;
         let mut response = v1::GiveBackKeysResponse {
             next_marker: next_marker.flatten(),

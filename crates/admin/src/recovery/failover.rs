@@ -173,6 +173,7 @@ impl AdminCall {
         if !state.is_member(region) || is_settled || own_name(state).is_ok_and(|own| own == region) {
             return Ok(());
         }
+
         let deadline = Instant::now() + VOTING_TIMEOUT;
         let lost = std::slice::from_ref(region);
         let outlook = self.replication.preview_failover(lost, deadline).await;
@@ -184,6 +185,7 @@ impl AdminCall {
         if keys + accounts + outlook.silent.len() == 0 {
             return Ok(());
         }
+
         Err(council_error(CouncilError::Refused(format!(
             "{region} is unreachable, and dismissing it would leave at least {} and {} without a primary \
              ({} unreachable): fail over first (`kmsctl disaster promote --lost {region}`)",
@@ -214,6 +216,7 @@ impl AdminCall {
                 newest.number
             ));
         }
+
         Ok(Some(Motion {
             previous: newest.map_or([0; 32], |newest| newest.digest),
             members: members_after(state, request)?,

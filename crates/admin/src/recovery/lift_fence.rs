@@ -28,6 +28,7 @@ impl AdminCall {
         if !response.fenced {
             return Ok(response);
         }
+
         let approval = self.approval_to_lift(state, waits_for.as_deref(), request.break_glass.as_deref());
         if request.dry_run {
             response.refusal = approval.err().map(|refusal| refusal.to_string());
@@ -37,6 +38,7 @@ impl AdminCall {
         if response.approval.is_some() {
             return Ok(response);
         }
+
         let alone = waits_for.is_some();
         let lifted = self.step(|allowed| {
             Ok(AuthorizedChange::new(

@@ -99,10 +99,12 @@ impl AdminCall {
             let text = format!("exactly one of {lost} and {stand_in} must be this region, {own}");
             return Err(KmsError::Validation(text).into());
         }
+
         let section = self.config.stand_in.as_ref();
         let accepts_guests = section.is_some_and(|section| section.guest_regions().contains(&lost));
         let services = Arc::new(self.config.services.clone());
         let now = self.clock.now();
+
         self.scan(|state| {
             state.check_fence()?;
             let outage = Outage {
@@ -114,6 +116,7 @@ impl AdminCall {
                 services,
                 now,
             };
+
             let other = outage.other_region();
             if outage.state.peer(other).is_none() {
                 return Err(

@@ -37,10 +37,12 @@ impl AdminCall {
         let without = request.without.iter().map(|region| region_name(region));
         let without: BTreeSet<RegionName> = without.collect::<Result<_, _>>()?;
         let first = request.successor.as_deref().map(region_name).transpose()?;
+
         let view = self.view_after_first_heartbeats().await?;
         let plan = self.plan_refound(&view.state, &without, first.as_ref());
         let plan = plan.map_err(council_error)?;
         let response = build_response(&view.state, &plan);
+
         let names: Vec<&str> = plan.founders.iter().map(RegionName::as_str).collect();
         let subject = format!("refound-{}", names.join(","));
         // A dry run previews the break-glass form of the command, because no other form can succeed.
@@ -52,6 +54,7 @@ impl AdminCall {
             let motion = self.motion_to_refound(&view.state, &plan, &request.reason);
             validate_motion(&view.state, &glass.preview(motion))?;
         }
+
         if request.dry_run {
             return Ok(response);
         }
@@ -69,6 +72,7 @@ impl AdminCall {
             }
             broken => broken,
         };
+
         let build_motion = |state: &State| {
             // Another call may have re-formed the council in the meantime.
             Ok(state
@@ -80,6 +84,7 @@ impl AdminCall {
             .resolve(build_motion, Instant::now() + VOTING_TIMEOUT);
         decided.await.map_err(council_error)?;
         self.replication.broadcast_newest_resolution().await;
+
         let resolution = self.await_failover().await?;
         Ok(v1::RefoundCouncilResponse {
             resolution,

@@ -23,6 +23,7 @@ impl AdminCall {
         if state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
         }
+
         // Below this level, a region does not support replicas that start out disabled.
         let level = self.replication.feature_level(&region);
         if level.is_none_or(|level| level < REMAKE_LEVEL) {
@@ -34,6 +35,7 @@ impl AdminCall {
             })
             .into());
         }
+
         let keys = KeySelection::of(state, None, || state.lost_copies_in(&region).collect())?;
         let check = |key: &Key| {
             if key.policy.is_empty() || level >= Some(IAM_LEVEL) {

@@ -31,6 +31,7 @@ impl AdminCall {
         let stalls = self.raft.log_stalls();
         let now = self.clock.now();
         let log_time = Some(state.log_time()).filter(|time| time.0 > 0);
+
         let health = v1::NodeHealth {
             log_time_offset_ms: log_time.and_then(|time| time.0.checked_signed_diff(now.0)),
             log_time_hold_ms: log_time
@@ -102,6 +103,8 @@ impl AdminCall {
             keys_with_rolled_back_changes: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
+
+        // If the scan takes too long, the report omits its counts.
         let view = Arc::clone(view);
         let partial = health.clone();
         let scan = tokio::task::spawn_blocking(move || with_counts(partial, &view.state, now));
@@ -160,6 +163,7 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
     for problem in crate::kmip_problems(state, now).into_values().flatten() {
         *health.kmip_problems.entry(problem.to_owned()).or_default() += 1;
     }
+
     // The outbox's timestamps are in log time, which may be held.
     let log_now = now.min(state.log_time().plus_ms(LOG_TIME_LAG_MS_MAX));
     for (report, peer) in health.peers.iter_mut().zip(state.peers()) {
@@ -167,6 +171,7 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
         report.lag_ms = report
             .lag_ms
             .max(Some(oldest.map_or(0, |since| log_now.since_ms(since))));
+
         if report.problem.is_some() && !report.lost {
             let copies = state
                 .replicable_keys(None)

@@ -125,6 +125,7 @@ impl Outage<'_> {
     fn no_copy(&self, key: &Key) -> AccessCause {
         let id = key.name.key_id;
         let other = self.other_region();
+
         if !id.is_multi_region() && key.origin == KeyOrigin::AwsKms {
             if self.is_stand_in() || self.state.is_protected(key.name.account) {
                 return self.lag();
@@ -140,6 +141,7 @@ impl Outage<'_> {
                 ..about_key("single_region_key", key.name)
             };
         }
+
         if key.multi_region.is_none() {
             let create = format!(
                 "keys create --spec {} --usage {} --replica {other}",
@@ -154,9 +156,11 @@ impl Outage<'_> {
                 ..about_key("single_region_key", key.name)
             };
         }
+
         if has_copy_in(key, other) {
             return self.lag();
         }
+
         let primary = self.primary_of(key);
         let replicate = format!("replicate {id} {other}");
         // The replica of an imported key does not become usable by waiting.
@@ -211,6 +215,7 @@ impl Outage<'_> {
             advice: "Link the key, so that every copy has the primary's aliases.".to_owned(),
             ..about_key("alias", key.name)
         };
+
         let target = self.state.alias(key.name.account, alias).map(|row| row.key_id);
         if let Some(target) = target.filter(|target| *target != id) {
             cause.summary = format!("{alias} names another key in {}: {target}.", self.own);
@@ -227,6 +232,7 @@ impl Outage<'_> {
                 .commands
                 .push(command(region, &format!("aliases delete {alias}")));
         }
+
         let primary = self.primary_of(key);
         let is_shared = key
             .link_in_force()
@@ -236,6 +242,7 @@ impl Outage<'_> {
                 .commands
                 .push(command(primary, &format!("aliases create {alias} {id}")));
         }
+
         cause.commands.push(self.link(key));
         cause
     }
@@ -281,6 +288,7 @@ impl Outage<'_> {
         {
             part = part.get_mut(index)?;
         }
+
         let before = part.clone();
         add_region(part, self.lost.as_str(), self.stand_in.as_str());
         let manual = *part == before;
@@ -299,6 +307,7 @@ impl Outage<'_> {
                 document.to_string(),
             )
         };
+
         let subject = match statement {
             Some(index) => format!("Statement {} of", index + 1),
             None => "The permissions boundary".to_owned(),
@@ -323,6 +332,7 @@ impl Outage<'_> {
         let id = grant.key.key_id;
         let mut cause = about_key("grant", grant.key);
         cause.summary = format!("Grant {} on {id} exists only in {}.", grant.id, self.own);
+
         if self.is_stand_in() {
             cause.advice = format!("Revoke it, unless callers of {} need it.", self.own);
             cause
@@ -330,11 +340,13 @@ impl Outage<'_> {
                 .push(command(&self.own, &format!("grants revoke {id} {}", grant.id)));
             return cause;
         }
+
         if !id.is_multi_region() {
             cause.advice = "Allow the grantee in the key's policy, because grants are not copied.".to_owned();
             cause.manual = true;
             return cause;
         }
+
         cause.advice = format!("Create the same grant in {}.", self.stand_in);
         // A printed command cannot express these pairs.
         cause.manual = grant.pairs().any(|(name, value)| {

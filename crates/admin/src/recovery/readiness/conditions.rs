@@ -84,6 +84,7 @@ impl Variants {
                 let Some((name, value)) = entries.first() else {
                     continue;
                 };
+
                 if is_required && self.required.len() < REQUIRED_VALUES_MAX {
                     self.required.entry(name.clone()).or_insert_with(|| value.clone());
                 }
@@ -92,6 +93,7 @@ impl Variants {
                 choices.insert(position, entries);
             }
         }
+
         for index in 0..choices.iter().map(Vec::len).max().unwrap_or(0) {
             let variant = choices
                 .iter()

@@ -63,6 +63,7 @@ impl<'s> Outage<'s> {
             .map(|alias| parse_field("alias", alias))
             .transpose()?;
         let inputs = Inputs::new(&sample.conditions)?;
+
         let mut outcome = v1::AccessOutcome {
             last_used_at: self.state.key_usage(&key).map(|usage| time(usage.at)),
             ..Default::default()
@@ -224,6 +225,7 @@ impl<'s> Outage<'s> {
     ) -> Vec<v1::AccessVerdict> {
         use kms_policy::Reason::NotAllowed;
         let grants = self.grants_to(actor, key.name());
+
         // A caller from another account also needs an Allow of its own. A decision names that statement only
         // if the key policy delegates to the caller's account.
         let account = actor.context.caller.principal().account();
@@ -232,6 +234,7 @@ impl<'s> Outage<'s> {
             Arc::make_mut(&mut copy.key).policy = default_policy(account).into();
             copy
         });
+
         let mut verdicts = Vec::new();
         for action in actions_of(&key.key) {
             let reason = self.decide(actor, key, action, inputs);
@@ -239,6 +242,7 @@ impl<'s> Outage<'s> {
                 Some(copy) if reason.allows() => self.decide(actor, copy, action, inputs),
                 _ => reason,
             };
+
             let grant = grants.iter().find(|grant| {
                 let constrained = grant.constraint.as_ref().zip(inputs.context(action));
                 let has_action = grant
@@ -247,6 +251,7 @@ impl<'s> Outage<'s> {
                     .any(|operation| operation.as_str() == action.name());
                 has_action && constrained.is_none_or(|(constraint, context)| constraint.fits(context))
             });
+
             let is_implicit = matches!(reason, Reason::OtherAccount | Reason::Policies(NotAllowed(_)));
             verdicts.push(v1::AccessVerdict {
                 action: action.name().to_owned(),

@@ -58,6 +58,7 @@ impl Outage<'_> {
                 covered: 0,
             },
         };
+
         let mut callers = Callers::new(self.state);
         let deadline = Instant::now() + PAGE_DURATION_MAX;
         let mut page = Page::default();
@@ -74,6 +75,7 @@ impl Outage<'_> {
             };
             let key = usable.as_ref().map_or(key, |usable| &usable.key);
             let candidates = usable.iter().flat_map(|_| callers.of_key(key));
+
             // The empty caller stands for the samples of the key itself.
             for caller in once("").chain(candidates) {
                 if key.name == start.key && caller < start.caller {
@@ -81,6 +83,7 @@ impl Outage<'_> {
                 }
                 let is_resumed = key.name == start.key && caller == start.caller;
                 let covered = if is_resumed { start.covered } else { 0 };
+
                 let actor = self.actor(caller);
                 let aliases = self.aliases_to_try(key, actor.as_ref());
                 let variants = self.conditions_to_try(key, actor.as_ref());
@@ -98,6 +101,7 @@ impl Outage<'_> {
                         bytes += sample.encoded_len();
                         page.samples.push(sample);
                     }
+
                     let is_full = page.samples.len() == PAGE_SAMPLES_MAX || bytes >= PAGE_BYTES_MAX;
                     if is_full || Instant::now() >= deadline {
                         page.next_marker = Some(format!("{},{caller},{}", key.name, index + 1));
