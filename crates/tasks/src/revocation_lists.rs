@@ -55,6 +55,7 @@ impl Exchange {
     async fn run(mut self, replication: kms_replication::Handle) {
         Box::pin(self.fetch_missed(&replication)).await;
         let _ = self.tls.first_fetch.set(());
+
         let mut retry_at = Instant::now();
         let mut has_failed = false;
         for round in 1_u64.. {
@@ -62,10 +63,12 @@ impl Exchange {
             self.stored
                 .retain(|_, list| list.is_some() || !round.is_multiple_of(RECHECK_ROUNDS));
             self.read_state();
+
             let missing = self.missing_lists();
             has_failed &= !missing.is_empty();
             self.tls
                 .set_unshared_lists(if has_failed { missing.as_slice() } else { &[] });
+
             let can_store =
                 self.raft.has_quorum() && self.raft.view().state.has_level(REVOCATION_LISTS_LEVEL);
             if !can_store || Instant::now() < retry_at {

@@ -246,6 +246,7 @@ impl Archiver<'_> {
         let Some(last_digest) = digest_at(raft, last.index).await? else {
             return Ok(None);
         };
+
         let head = Head {
             segment: Some(SegmentHead {
                 first_index: first,
@@ -262,6 +263,7 @@ impl Archiver<'_> {
         };
         let mut upload = self.backups.store.upload(segment);
         upload.write(&piece).await?;
+
         let mut next = first;
         while next <= last.index {
             let records = raft.disk().log().read(next..last.index + 1, FRAME_BYTES).await?;
@@ -277,6 +279,7 @@ impl Archiver<'_> {
             // Recent entries come from memory, so nothing above has let a request run.
             tokio::task::yield_now().await;
         }
+
         upload.write(&writer.end()?).await?;
         match upload.finish().await {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(None),

@@ -186,6 +186,7 @@ pub async fn read_backup(
     };
     let damaged = |damage| ContentsError::Damaged(backup.clone(), damage);
     let reader = Reader::open(BufReader::new(file)).map_err(damaged)?;
+
     let head = reader.head().clone();
     if (head.cluster.as_str(), head.region.as_str()) != (cluster, region.as_str()) {
         return Err(ContentsError::OtherRegion {
@@ -197,6 +198,7 @@ pub async fn read_backup(
     if head.feature_level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(head.feature_level));
     }
+
     let mut search = Search {
         node: &seals_of(config),
         // Shares and root key files need no seal, so unreadable seals do not rule out a restore.
@@ -211,6 +213,7 @@ pub async fn read_backup(
     }
     let unsealed = search.run(secret).await;
     let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(backup.to_string().into(), problem))?;
+
     let contents = load(reader, backup, keyring_of(unsealed.keys)?, |rows| {
         let mut loader = StateLoader::default();
         rows.for_each(|row| loader.add(row));

@@ -204,6 +204,7 @@ impl Backups {
             if let Some((_, reason)) = memory.damage.as_ref().filter(|(time, _)| *time == base.file.time) {
                 return Err(StoreError::Damaged(reason.clone()));
             }
+
             memory
                 .sizes
                 .retain(|(last_index, _), _| *last_index >= base.head.log_index);
@@ -214,6 +215,7 @@ impl Backups {
                     unread.push(file);
                     continue;
                 }
+
                 let written = *memory.sizes.entry(key).or_insert(file.bytes);
                 if written != file.bytes {
                     let location = self.store.location().join(&file.name);
@@ -224,6 +226,7 @@ impl Backups {
                 }
             }
         }
+
         for file in unread {
             self.read_back(region, file).await?;
         }
@@ -254,6 +257,7 @@ impl Backups {
             verifying.await?.map_err(StoreError::unreadable)?
         };
         verified.map_err(|damage| StoreError::damaged(&self.store.location().join(&file.name), &damage))?;
+
         lock(&self.memory)
             .sizes
             .insert((file.last_index, file.name.clone()), file.bytes);

@@ -164,6 +164,7 @@ fn write_backup(
             .blocking_send(Ok(piece))
             .map_err(|_| Stopped::ReceiverDropped)
     };
+
     let state = &view.state;
     let head = Head {
         seals: encoded_seals(seals, keyring.root_of(state)?.id()),
@@ -172,6 +173,7 @@ fn write_backup(
     let (mut writer, piece) = EncryptingWriter::begin(keyring, view, now, head)?;
     send(piece)?;
     send(writer.frame(0, members)?)?;
+
     let mut frame = Vec::with_capacity(FRAME_BYTES);
     let mut rows = 0;
     for row in state.rows() {
@@ -186,6 +188,7 @@ fn write_backup(
         rows += 1;
     }
     send(writer.frame(rows, &frame)?)?;
+
     send(writer.end()?)
 }
 

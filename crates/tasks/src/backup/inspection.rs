@@ -31,12 +31,14 @@ pub(super) async fn run(backups: &Backups, health: &StoreHealth) {
             sleep(POLL_INTERVAL).await;
             continue;
         }
+
         let began = Instant::now();
         newest.mark_unchanged();
         let inspected = Box::pin(inspect(backups)).await;
         if !matches!(inspected, Ok(Some(_))) {
             backups.must_examine.store(true, Ordering::Relaxed);
         }
+
         let interval = match inspected {
             Err(error @ (StoreError::Store(_) | StoreError::Other(_))) => {
                 health.failed(Purpose::BackupCheck, &error);

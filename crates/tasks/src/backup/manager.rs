@@ -172,22 +172,26 @@ impl Backups {
         gauge!("kms_backup_rehearsal_interval_seconds").set(self.rehearsal_interval);
         // A backup counts as missing only after the store has had time to respond.
         drop(timeout(POLL_INTERVAL, newest.changed()).await);
+
         loop {
             let age = self.newest().map(|newest| creator.now().duration_since(newest));
             let age_s = age.map_or(f64::INFINITY, |age| age.as_secs_f64());
             lock(&self.memory).age_s = Some(age_s);
             gauge!("kms_backup_age_seconds").set(age_s);
+
             let lag = self.lag(&creator.raft.view(), creator.clock.now().0);
             let lag_s = lag.map_or(f64::INFINITY, |lag| lag.as_secs_f64());
             gauge!("kms_backup_lag_seconds").set(if creator.is_archiver() { lag_s } else { 0.0 });
             gauge!("kms_backup_proof_age_seconds")
                 .set(self.proof_age().map_or(f64::INFINITY, |age| age.as_secs_f64()));
+
             // Only the leader keeps these up to date.
             if !creator.is_writer() {
                 self.findings.clear();
                 lock(&self.memory).base = None;
             }
             self.findings.update_metric();
+
             drop(timeout(MEASURE_INTERVAL, newest.changed()).await);
         }
     }
@@ -225,12 +229,14 @@ impl Backups {
         let busy = |_| StoreError::Other("another backup is still being written".to_owned());
         let turn = timeout(TURN_TIMEOUT, self.writing.lock());
         let _writing = turn.await.map_err(busy)?;
+
         // Names have no fraction of a second, and another node may have used this one.
         let now = self.creator.now();
         if self.store.newest_time(now).await?.map(Timestamp::as_second) == Some(now.as_second()) {
             sleep(Duration::from_secs(1)).await;
         }
         let time = Timestamp::from_second(self.creator.now().as_second()).unwrap_or(Timestamp::MAX);
+
         let pieces = self.creator.begin(Instant::now() + READ_TIMEOUT).await?;
         let written = Box::pin(self.store.write(pieces, time)).await?;
         self.newest.send_replace(Some(time));

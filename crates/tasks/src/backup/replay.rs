@@ -101,6 +101,7 @@ async fn replay_log(
             "the backup of {made_at}, at log index {base_index}, is later than {until}"
         ));
     }
+
     let mut replayer = Replayer {
         region,
         root: contents.keyring.root(),
@@ -113,6 +114,7 @@ async fn replay_log(
     let catalog = store.catalog().await?;
     let broken = Box::pin(replayer.apply_all(store)).await?;
     let (verified_index, ends_at) = replayer.verified;
+
     // After a root key rotation or a purge, the history continues in a full backup.
     let later = catalog
         .of(replayer.region.incarnation)
@@ -124,6 +126,7 @@ async fn replay_log(
             backup.file.location
         )
     }));
+
     let stopped = replayer
         .stopped
         .filter(|stopped| stopped.last.index <= verified_index);
@@ -145,6 +148,7 @@ async fn replay_log(
         }
         (None, None, _) => {}
     }
+
     let last_index = contents.replay.last.index;
     Ok(Replayed {
         entries: last_index - base_index,
@@ -184,6 +188,7 @@ impl Replayer<'_> {
                     chain.push(*segment);
                 }
             }
+
             let downloads =
                 stream::iter(chain).map(|segment| async move { (segment, store.download(segment).await) });
             let mut downloads = downloads.buffered(DOWNLOADS_MAX);
@@ -195,6 +200,7 @@ impl Replayer<'_> {
                         "Replaying: at log index {index} of at least {end}, from {time:.0}."
                     ));
                 }
+
                 if let Err(error) = self.apply(segment, download?) {
                     let reason = format!("{}: {error}", store.segment_location(segment));
                     // An interrupted download is no reason to give up changes.
@@ -204,6 +210,7 @@ impl Replayer<'_> {
                     };
                 }
             }
+
             match page.iter().find(|(segment, _)| segment.last > end) {
                 Some((next, _)) if end == start => {
                     return Ok(Some(format!(
@@ -231,6 +238,7 @@ impl Replayer<'_> {
         if head.feature_level > FEATURE_LEVEL {
             return Err(ContentsError::TooNew(head.feature_level).into());
         }
+
         let key = BackupKey::unwrap(
             &self.root,
             &region.cluster,
@@ -248,12 +256,14 @@ impl Replayer<'_> {
             }
             Ok(())
         })?;
+
         if self.current.hash.to_bytes() != head.state_hash[..] {
             return Err(
                 "its entries do not lead to the state hash in its header, so it belongs to another history"
                     .into(),
             );
         }
+
         self.verified = (segment.last, timestamp(head.made_at_ms));
         self.stop_before(segment.last.saturating_add(1), Some(head.made_at_ms));
         Ok(())

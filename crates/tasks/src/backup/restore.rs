@@ -59,6 +59,7 @@ pub async fn restore(
     let mut state = replay.state;
     let log_index = replay.last.index;
     let members = replay.members;
+
     let survivor = match &origin {
         Origin::Survivor(folder) => Some(folder.as_path()),
         Origin::Backup(_) => {
@@ -66,7 +67,9 @@ pub async fn restore(
             None
         }
     };
+
     check_node_id_is_unused(config.node_id, first_free_node_id(&members)?)?;
+
     let former_key = keyring.signing_key(&state);
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
     let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
@@ -78,22 +81,26 @@ pub async fn restore(
         });
         state.settle_histories(settle(region, settled));
     }
+
     let incarnation = keyring.generate_incarnation(&state, now)?;
     let state = state
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
+
     let disk = DataFolder::begin_restore(
         &config.data_dir,
         &owner(config),
         &keyring,
         log_options(&config.data_dir),
     )?;
+
     // The seals are stored after the folder has proved to be empty, and before the state that needs them.
     let root = keyring.root();
     let is_of_root = |seal: &Seal| seal.root_key == root.id();
     for seal in seals.into_iter().filter(is_of_root) {
         node.store(seal, &root)?;
     }
+
     let audit_trails = audit::begin_after_restore(config, survivor, former, log_index, now.0).await;
     let restored = Restored {
         audit_trails: audit_trails
@@ -106,6 +113,7 @@ pub async fn restore(
         root_key: root.id(),
         seals: node.list()?.into_iter().filter(is_of_root).collect(),
     };
+
     let address = address.to_owned();
     let writing = tokio::task::spawn_blocking(move || {
         write_restored_state(&disk, &state, log_index, &members, &address)?;

@@ -79,11 +79,13 @@ impl Schedule<'_> {
                     (error, RETRY_DELAY_MAX, false)
                 }
             };
+
             // A folder that cannot be used shows as a missing or old backup instead.
             if location.is_bucket() && matches!(error, StoreError::Store(_)) {
                 health.failed(Purpose::Backup, &error);
             }
             self.listed_at = None;
+
             let retry_at = Instant::now() + retry_delay(failures).min(delay_max).max(POLL_INTERVAL);
             self.await_retry(retry_at, is_costly).await;
             failures = failures.saturating_add(1);

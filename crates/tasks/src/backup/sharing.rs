@@ -91,6 +91,7 @@ impl Backups {
         if members.is_empty() {
             return Ok(responses);
         }
+
         let start = self.store.read_start(name, START_BYTES).await?;
         let request = FindObjectRequest {
             name: name.to_owned(),
@@ -100,6 +101,7 @@ impl Backups {
             .into_iter()
             .map(|member| self.ask(member, request.clone()))
             .collect();
+
         while let Some(response) = calls.next().await {
             match response {
                 Some((_, Ok(true))) => responses.is_found = true,
@@ -120,6 +122,7 @@ impl Backups {
                 break;
             }
         }
+
         responses.problems.sort();
         Ok(responses)
     }

@@ -60,6 +60,7 @@ async fn read(
     let unsealed = search.run(secret).await;
     let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(folder.to_owned(), problem))?;
     let keyring = keyring_of(unsealed.keys)?;
+
     let disk = DataFolder::open_copy(folder, copy, &keyring, LogOptions::default())?;
     let owner = disk.identity();
     if (&owner.cluster, owner.region.as_str()) != (&config.cluster, config.region.as_str()) {
@@ -69,6 +70,7 @@ async fn read(
             expected: config.region.clone(),
         });
     }
+
     let reading = tokio::task::spawn_blocking(move || surviving_state(&disk));
     let read = reading
         .await
@@ -78,6 +80,7 @@ async fn read(
     if level > FEATURE_LEVEL {
         return Err(ContentsError::TooNew(level));
     }
+
     // A folder that was in the middle of a rotation opens with two root keys. The restored region keeps one.
     let root = keyring.root_of(&replay.state);
     let root = root.map_err(|error| ContentsError::RootKey(folder.to_owned(), error.to_string()))?;
@@ -87,6 +90,7 @@ async fn read(
             .into_iter()
             .collect(),
     )?;
+
     Ok(Contents {
         settled: Vec::new(),
         replay,

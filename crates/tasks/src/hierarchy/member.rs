@@ -287,6 +287,7 @@ impl Member {
         self.announce_keys(state);
         self.on_disk(Arc::clone(&current), DataFolder::add_root_key)
             .await?;
+
         let cancelled = cancelled_keys(state);
         let seals = self.node.seals.list().await?;
         let is_sealed = seals.iter().any(|seal| seal.root_key == current.id());
@@ -300,6 +301,7 @@ impl Member {
                 tracing::warn!(%error, "cannot erase the root key of a cancelled rotation");
             }
         }
+
         let root_key = current.id();
         self.on_disk(current, DataFolder::keep_only_root_key).await?;
         tracing::info!(%root_key, "only the current root key opens the data folder");
@@ -322,6 +324,7 @@ impl Member {
             }
         };
         self.rewriting = Some((rotation.new_key, purge_to));
+
         if raft.status().purged_index < purge_to {
             // Applying this report also starts the rebuild of the image.
             let activity = "it is rewriting its snapshot, its log and its image";
@@ -332,6 +335,7 @@ impl Member {
         if raft.status().purged_index < purge_to {
             return Err(conflict("it cannot purge its log while a follower is reading it"));
         }
+
         let deadline = Instant::now() + REWRITE_TIMEOUT;
         while raft.image().is_rebuilding() {
             if Instant::now() >= deadline {

@@ -50,6 +50,7 @@ async fn rewrap_all(node: &Hierarchy) -> Result<usize, OperationError> {
         stale.map(|row| row.key()).collect::<Vec<RowKey>>()
     })
     .await?;
+
     let mut damaged = 0;
     while !remaining.is_empty() && node.raft.is_leader() {
         let keyring = Arc::clone(&node.keyring);
@@ -58,6 +59,7 @@ async fn rewrap_all(node: &Hierarchy) -> Result<usize, OperationError> {
         (batch, remaining) =
             blocking(move || (next_batch(&keyring, &view.state, &mut remaining), remaining)).await?;
         damaged += batch.damaged;
+
         if !batch.rows.is_empty() {
             node.propose(Command::RewrapSecrets(RewrapSecrets { rows: batch.rows }))
                 .await?;

@@ -28,10 +28,12 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
     let Some(median) = lower_median(&readings) else {
         return;
     };
+
     let (log_time, is_due) = {
         let state = &leader.raft.view().state;
         (state.log_time(), state.wants_pulse(median))
     };
+
     // A pulse also starts waiting periods, which would end early if they started at an outdated time.
     let is_held = leader.clock.remaining_hold(log_time, median).is_some();
     let is_outdated = leader
@@ -41,6 +43,7 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
     if (is_held || is_outdated) && log_time != Timestamp::default() {
         return;
     }
+
     if is_due || leader.replication.wants_pulse() {
         propose(leader, Guard::default(), Command::Pulse(Pulse { readings })).await;
     }
