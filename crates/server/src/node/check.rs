@@ -21,6 +21,7 @@ fn check_seals(config: &Config, found: &mut Findings) -> Result<(), Box<dyn std:
     let opened = offline::open_automatic(config)?;
     let failures = opened.failures.iter().map(ToString::to_string);
     let seals = offline::seals_of(config).list().unwrap_or_default();
+
     if opened.keys.is_empty() {
         found.problems.extend(failures);
         let reason = if seals.is_empty() {
@@ -33,6 +34,7 @@ fn check_seals(config: &Config, found: &mut Findings) -> Result<(), Box<dyn std:
             .push(format!("seal: the node will start sealed, because {reason}"));
         return Ok(());
     }
+
     found.warnings.extend(failures);
     match open_data(config, &offline::keyring_of(opened.keys)?) {
         Ok(()) => {}

@@ -58,6 +58,7 @@ impl LastUseFlusher {
         }
         let peers = pending.of_peers(&state);
         drop(state);
+
         for batch in pending.local.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
             if let Err(error) = self.record(batch).await {
                 tracing::debug!(%error, "the last uses of access keys and roles will be recorded later");
@@ -68,6 +69,7 @@ impl LastUseFlusher {
             }
             pending.local.remove(batch);
         }
+
         join_all(peers.iter().map(|(region, queue)| self.report(region, queue))).await;
     }
 

@@ -66,8 +66,10 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
         stop_public: CancellationToken::new(),
         stop_internal: CancellationToken::new(),
     };
+
     let stop = &listeners.stop_internal;
     listeners.internal.push(raft(running, stop.clone()).await?);
+
     let service = service(running);
     let http = running.config.http.as_ref();
     let http = http.map(|http| (http, Arc::new(aws_api(running, http, Arc::clone(&service)))));
@@ -75,6 +77,7 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     listeners
         .internal
         .push(replication(running, &service, forwarded_requests, stop.clone()).await?);
+
     let stop = &listeners.stop_public;
     listeners
         .public
@@ -226,6 +229,7 @@ async fn kmip(
     let Some((kmip, tls)) = config.kmip.as_ref().zip(running.tls.kmip.clone()) else {
         return Ok(None);
     };
+
     let cluster = config.cluster.clone();
     tls.admit_devices(&running.raft);
     let identify: Identify<_> = Arc::new(move |tls, chain, address| {
@@ -234,6 +238,7 @@ async fn kmip(
             .map_or_else(|| identity::kmip_client(&cluster, chain), Ok);
         Ok(Peer { identity, address })
     });
+
     let socket = bind("kmip", kmip.listen).await?;
     let connections = incoming(
         "kmip",
@@ -330,6 +335,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         .add_service(TransferService::server(running.hierarchy()))
         .add_service(SharingService::server(running.backups.clone()))
         .add_service(usage);
+
     let cluster = running.config.cluster.clone();
     let own_region = running.config.region.clone();
     // Only the region is checked here. Each call checks the node id against the membership, because a removed
@@ -345,6 +351,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         let region = region.to_string();
         Ok(CallingNode { region, node_id })
     });
+
     let listener = GrpcListener {
         name: "raft",
         address: running.config.raft.listen,
@@ -380,6 +387,7 @@ async fn replication(
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });
     let routes = standard_routes(REPLICATION, &[], &running.readiness).add_service(receiver);
+
     let cluster = running.config.cluster.clone();
     let own_region = running.config.region.clone();
     // Each call checks against the state that the region is paired, and that its pinned CA issued the
@@ -399,6 +407,7 @@ async fn replication(
             issuing_ca_spki_sha256,
         })
     });
+
     let listener = GrpcListener {
         name: "replication",
         address: running.config.replication.listen,

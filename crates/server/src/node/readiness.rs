@@ -33,6 +33,7 @@ pub(super) async fn follow(
     let mut catching_up = pin!(replication.catch_up());
     let mut caught_up = false;
     let mut root_key_verified = false;
+
     loop {
         let reads_succeed = *reads.borrow_and_update() == ReadHealth::Working;
         let view = Arc::clone(&views.borrow_and_update());
@@ -44,6 +45,7 @@ pub(super) async fn follow(
                 .map_err(|error| error.to_string())
         };
         root_key_verified = root_key_check.is_ok();
+
         let conditions = Conditions {
             reads_succeed,
             outage: node.outage(),
@@ -57,6 +59,7 @@ pub(super) async fn follow(
             view.state.check_fence().is_err() || replication.superseded_by(&view.state).is_some(),
         );
         readiness.set(evaluate(conditions, &view.state, root_key_check));
+
         // After the root key is verified, only the fence depends on the view, and polling notices that.
         let changed = tokio::select! {
             () = &mut catching_up, if !caught_up => {

@@ -21,6 +21,7 @@ const STEADIER_BY_MS_MIN: u64 = 1_000;
 pub(super) fn follow(raft: Node, clock: Clock) -> watch::Receiver<Option<String>> {
     let unchecked = "this node has just started, and has not compared its clock with the others yet";
     let (problem, receiver) = watch::channel(Some(unchecked.to_owned()));
+
     tokio::spawn(async move {
         let mut reads = raft.watch_read_health();
         let mut was_off = false;
@@ -31,6 +32,7 @@ pub(super) fn follow(raft: Node, clock: Clock) -> watch::Receiver<Option<String>
                 problem.send_replace(found);
             }
             was_off = log_offset_change(clock.offset_ms(), was_off);
+
             let _ = tokio::time::timeout(INTERVAL, reads.changed()).await;
         }
     });
@@ -50,6 +52,7 @@ async fn compare(raft: &Node, clock: &Clock) -> Option<String> {
     clock.set_disputed(agreed.is_none());
     let (time, preferred) = agreed?;
     clock.set_region_time(time, requested_at, raft.view().state.log_time());
+
     let other = preferred.filter(|node_id| *node_id != raft.node_id())?;
     (clock.offset_ms()?.unsigned_abs() > JUMP_MS_MIN).then(|| {
         format!("this node's clock differs from that of node {other}, which has been running for longer")

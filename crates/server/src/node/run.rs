@@ -29,6 +29,7 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     config.limits.connections_max = open_files::connections_allowed(&config);
     let mut signals = StopSignals::subscribe()?;
     let hangup = subscribe_to_hangup()?;
+
     let tls = load_tls(&config)?;
     let certificates = tls.all().map(Arc::clone).collect();
     tokio::spawn(reload_periodically(
@@ -36,6 +37,7 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
         config.limits.certificate_reload(),
         hangup,
     ));
+
     let readiness = Readiness::default();
     let probed = probes::serve(&config).await?;
     let unsealed = tokio::select! {
@@ -45,6 +47,7 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
             return Ok(());
         }
     };
+
     let StartedNode { running, effects } = start(config, tls, unsealed, readiness).await?;
     probed.get_or_init(|| Arc::downgrade(&running));
     follow_readiness(&running);

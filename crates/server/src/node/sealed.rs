@@ -60,8 +60,10 @@ pub(super) async fn unseal(
         seals: SealManager::start(config),
         calls: Arc::default(),
     };
+
     // After the timeout, the seals that hang are reported like those that fail.
     let _ = tokio::time::timeout(FIRST_ATTEMPTS_TIMEOUT, node.finish_first_attempts()).await;
+
     loop {
         let (seals, keys) = match node.keys_to_try() {
             Some(opened) => opened,
@@ -76,6 +78,7 @@ pub(super) async fn unseal(
             }
             opened => opened?,
         };
+
         node.seals.set_unsealed(Arc::clone(&keyring));
         for seal in &seals {
             tracing::info!(root_key = %seal.root_key, seal = %seal.name, "root key loaded");
@@ -117,9 +120,11 @@ impl Sealed<'_> {
         let service = |others| SealedService::new(self.config, self.tls.clone(), seals, calls, others);
         let listeners = SealedListeners::open(self.config, self.tls, self.recorder, service).await?;
         tracing::warn!("the node is sealed; see docs/runbooks/sealed-node.md");
+
         // systemd must count a sealed node as started, or its start timeout would kill the node.
         let readiness = Readiness::default();
         let reporting = tokio::spawn(systemd::report_status(readiness.clone()));
+
         let mut changes = self.seals.changes();
         let opened = loop {
             if let Some(opened) = self.keys_to_try() {
@@ -129,6 +134,7 @@ impl Sealed<'_> {
             // This fails only if the manager was dropped.
             let _ = changes.changed().await;
         };
+
         readiness.set(Readiness::default().status());
         listeners.close().await;
         reporting.abort();

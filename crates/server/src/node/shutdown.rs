@@ -20,15 +20,18 @@ pub(super) async fn shut_down(running: &Running, mut listeners: Listeners, last_
     if timeout(drain, listeners.drain_public()).await.is_err() {
         tracing::warn!("aborting the requests that did not finish within limits.drain_ms_max");
     }
+
     tokio::join!(
         key_usages::flush_at_shutdown(&running.raft, &running.clock, &running.usage),
         running.key_stores.hsm.flush_at_shutdown(),
         last_uses.flush_at_shutdown()
     );
     running.audit.sign().await;
+
     running.replication.shutdown().await;
     running.raft.shutdown().await;
     running.audit.archive_at_shutdown().await;
+
     if timeout(drain, listeners.drain_internal()).await.is_err() {
         tracing::debug!("peers did not close their connections in time");
     }

@@ -47,9 +47,11 @@ pub(super) async fn start(
         opened,
     } = unsealed;
     let clock = Clock::new(&config.data_dir);
+
     let trail = open_trail(&config, &disk, &clock).await?;
     let Started { node, effects } =
         start_raft(&config, &tls, &disk, keyring.root().id(), &clock, &trail).await?;
+
     let dialler = NodeDialler::new(Arc::clone(&tls.raft), &config.cluster, config.region.clone());
     let audit = Arc::new(Audit::new(
         &config,
@@ -60,8 +62,10 @@ pub(super) async fn start(
         clock.clone(),
     ));
     audit.record_unsealing(&calls, opened).await;
+
     let replication = start_replication(&config, &tls, &node, &keyring, (&clock, &audit));
     let key_stores = start_key_stores(&config, &node, &keyring, &clock)?;
+
     let creator = BackupCreator::new(&node, &keyring, seals.store(), &clock);
     let running = Running {
         key_stores,

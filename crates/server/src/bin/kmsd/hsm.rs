@@ -51,12 +51,14 @@ impl Prepare {
     fn run(&self) -> anyhow::Result<()> {
         let config = crate::load(&self.config)?;
         memory::protect(config.mode, config.memory)?;
+
         let cluster = self.choose_cluster(&config)?;
         let password = read_pin("Password of the key store", self.password_file.as_deref())?;
         let options = PrepareOptions {
             generate: self.new,
             officer_pins: self.read_officer_pins(cluster)?,
         };
+
         let worker = WorkerCommand::own_program(config.mode == Mode::Development);
         let mut out = std::io::stdout();
         let mut failures = Vec::new();
@@ -76,6 +78,7 @@ impl Prepare {
             "not every HSM is prepared: {}",
             failures.join("; ")
         );
+
         let protection = if trusted {
             "is trusted: copying it to another HSM needs the security officer"
         } else {

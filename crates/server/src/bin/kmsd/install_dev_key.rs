@@ -51,9 +51,11 @@ impl InstallDevKey {
             "fixed access keys need mode = \"development\""
         );
         memory::protect(config.mode, config.memory)?;
+
         let secret = std::io::read_to_string(std::io::stdin())?;
         kms_local_cluster::dev::FixedAccessKey::new(self.access_key_id.as_str(), &secret)?;
         let secret = SecretBytes::copy_of(secret.as_bytes());
+
         let opened = offline::open_automatic(&config)?;
         if opened.keys.is_empty()
             && let Some(failure) = opened.failures.first()
@@ -61,12 +63,14 @@ impl InstallDevKey {
             anyhow::bail!("{failure}");
         }
         let keyring = offline::keyring_of(opened.keys)?;
+
         crate::runtime()?.block_on(async {
             let clock = Clock::new(&config.data_dir);
             let started = Node::start(node_options(&config, &keyring, clock.clone())?).await?;
             // Effects only wake background tasks. The outbox is durable, and is shipped after the next start.
             let mut effects = started.effects;
             tokio::spawn(async move { while effects.recv().await.is_some() {} });
+
             let result = self.install(&started.node, &keyring, &clock, &secret).await;
             started.node.shutdown().await;
             result

@@ -135,6 +135,7 @@ impl Restore {
                 newest
             }
         };
+
         let mut contents =
             backup::read_backup(config, &location, secret, SealSource::BackupAndNode, PATIENCE).await?;
         let comparison = if self.source.from_newest || self.replay.is_requested() {
@@ -144,6 +145,7 @@ impl Restore {
         } else {
             compare(config, &mut contents).await?
         };
+
         self.check_losses(&comparison)?;
         if let Some(time) = comparison.newer_until {
             writeln!(
@@ -193,6 +195,7 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
     let region = &config.region;
     let mut out = std::io::stdout().lock();
     writeln!(out, "{audit_trails}")?;
+
     if seals.iter().any(|seal| seal.provider() != Provider::File) {
         writeln!(out, "The node has these seals of root key {root_key}:")?;
         for seal in &seals {
@@ -204,6 +207,7 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
              command for each new node too, before you add it."
         )?;
     }
+
     let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
     writeln!(
         out,
@@ -222,6 +226,7 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
     } else {
         writeln!(out, "  kmsctl --context {region} region unfence")?;
     }
+
     writeln!(out, "\n{access_warning}")?;
     Ok(())
 }
@@ -264,6 +269,7 @@ impl VerifyBackup {
         let secret = self.secret.read()?;
         let mut contents =
             backup::read_backup(config, &location, secret.as_ref(), SealSource::Backup, PATIENCE).await?;
+
         let mut replayed = String::new();
         if self.newest || self.replay.is_requested() {
             let (description, comparison) = self.replay.apply(config, &mut contents).await?;
@@ -275,6 +281,7 @@ impl VerifyBackup {
                 );
             }
         }
+
         contents.verify_secrets()?;
         let state = contents.state();
         let root_key = contents.root_key();

@@ -87,6 +87,7 @@ impl Init {
             memory::protect(Mode::Development, Memory::Locked)?;
             return Ok(create_root_key_file(out, &generate(), self.development)?);
         }
+
         let config = crate::load(
             self.place
                 .config
@@ -94,9 +95,11 @@ impl Init {
                 .context("--config or --out is required")?,
         )?;
         memory::protect(config.mode, config.memory)?;
+
         let seals = seals_of(&config);
         check_is_new(&config, &seals)?;
         let planned = self.plan(&config.seal)?;
+
         let root = generate();
         let created = crate::runtime()?.block_on(Box::pin(self.create(&config, &seals, planned, &root)));
         if let Err(error) = created {
@@ -104,6 +107,7 @@ impl Init {
             drop(seals.remove_root_key(root.id()));
             return Err(error.context("no root key was created, and any shares from this attempt are void"));
         }
+
         report(&config, &seals, &root)
     }
 

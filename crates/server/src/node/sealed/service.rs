@@ -120,6 +120,7 @@ impl Handler<Peer<Operator>> for SealedService {
             self.calls.add(name, operator.clone(), Err(error));
             return with_message(request, move |_, _: Result<(), _>| ready(Err(denial)));
         }
+
         let response = match call {
             Some("Unseal") => return self.run("Unseal", (operator, request), unseal),
             Some("ExportSeals") => return self.run("ExportSeals", (operator, request), export_seals),
@@ -141,6 +142,7 @@ impl Handler<Peer<Operator>> for SealedService {
             Some(_) => Err(self.sealed_error()),
             None => return self.others.handle(operator, request),
         };
+
         with_message(request, move |_, request: Result<(), _>| {
             ready(request.map_err(|error| status(&error)).and(response))
         })
