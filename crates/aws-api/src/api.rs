@@ -5,13 +5,14 @@ mod balancing;
 mod deactivated_keys;
 mod query_calls;
 mod routing;
+mod scopes;
 mod unsigned;
 
 pub use balancing::Balancing;
 
 use crate::authenticate::{Authenticated, Authenticator, UnverifiedKey};
 use crate::failed_tokens::FailedTokens;
-use crate::forwarding::{PeerRegion, RegionForwarder};
+use crate::forwarding::RegionForwarder;
 use crate::kms::PendingResponse;
 use crate::refusal::Refusal;
 use crate::sigv4::{
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, USER_AGENT};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -34,6 +35,7 @@ use kms_service::call::CALL_DURATION_MAX;
 use kms_service::stand_in::Routing;
 use kms_service::{Call, CallAction, RequestId, Service, TimedView};
 use routing::Router;
+use scopes::OtherScope;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -46,9 +48,6 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 pub(crate) const CAUSE: &str = "x-concord-cause";
 const JSON: HeaderValue = HeaderValue::from_static("application/x-amz-json-1.1");
 const XML: HeaderValue = HeaderValue::from_static("text/xml");
-
-/// The region that AWS clients sign for when they call a global service such as IAM.
-const GLOBAL_REGION: &str = "us-east-1";
 
 /// Serves the AWS protocols for one node.
 pub struct AwsApi {
@@ -70,21 +69,18 @@ enum Outcome {
     Forwarded(Response<Full<Bytes>>),
 }
 
-/// A region other than this one for which a request may be signed.
-enum OtherScope {
-    /// A paired region, to which the request is forwarded unless this region stands in for it.
-    Peer(Arc<PeerRegion>),
-    /// A region that clients sign for when they call IAM or STS. The request runs here.
-    Global(Box<Authenticator>),
-}
-
-impl OtherScope {
-    fn authenticator(&self) -> &Authenticator {
-        match self {
-            Self::Peer(region) => &region.authenticator,
-            Self::Global(authenticator) => authenticator,
-        }
-    }
+/// What is known about a request before its caller is authenticated.
+struct Arrival<'a> {
+    /// The id that the response will carry.
+    request_id: &'a str,
+    protocol: AwsService,
+    from: SocketAddr,
+    /// Whether the client connected over TLS.
+    is_secure: bool,
+    /// `None` if the request has been forwarded already, or this node forwards nothing.
+    forwarder: Option<&'a RegionForwarder>,
+    /// When the request arrived, if it came through a load balancer.
+    balanced_at: Option<Instant>,
 }
 
 /// How a forwarded request reached the region that forwarded it.
@@ -139,49 +135,24 @@ impl AwsApi {
         }
         let (mut parts, body) = request.into_parts();
         let request_id = request_id_of(&parts.headers);
-        let protocol = request::protocol(&parts.headers, parts.uri.query());
+        let arrival = self.arrival(&request_id, &parts, from, forwarded);
         let is_get = parts.method == Method::GET;
+
         let mut is_authenticated = false;
-        let forwarder = self.forwarder.as_ref().filter(|_| forwarded.is_none());
-        let is_secure = forwarded
-            .and_then(|origin| origin.is_secure)
-            .unwrap_or(self.is_secure);
-        let balanced_at = (self.balancing.has_balancer && forwarded.is_none()).then(Instant::now);
         let outcome = self
-            .execute(
-                (&request_id, from, is_secure),
-                forwarder,
-                protocol,
-                &mut parts,
-                body,
-                &mut is_authenticated,
-            )
+            .execute(&arrival, &mut parts, body, &mut is_authenticated)
             .instrument(tracing::debug_span!("http", request_id))
             .await;
         let mut response = match outcome {
             Ok(Outcome::Local(body)) => {
                 let content_type = match sts::accepts_json(&parts) {
                     true => sts::JSON,
-                    false => content_type(protocol),
+                    false => content_type(arrival.protocol),
                 };
                 response(StatusCode::OK, content_type, request_id, parts.headers, body)
             }
             Ok(Outcome::Forwarded(response)) => response,
-            Err(refusal) => {
-                let refusal = self.retryable_if_fenced(refusal, protocol);
-                let mut response = error_response(&refusal, protocol, &request_id);
-                if let Some(arrived_at) = balanced_at
-                    && balancing::is_outage(&refusal)
-                {
-                    Box::pin(balancing::await_balancer(
-                        arrived_at,
-                        parts.version,
-                        response.headers_mut(),
-                    ))
-                    .await;
-                }
-                response
-            }
+            Err(refusal) => self.respond_with_error(&arrival, parts.version, refusal).await,
         };
         if is_get {
             // Proxies may cache the response to a GET, and it can hold credentials.
@@ -195,15 +166,57 @@ impl AwsApi {
         }
     }
 
+    fn arrival<'a>(
+        &'a self,
+        request_id: &'a str,
+        parts: &Parts,
+        from: SocketAddr,
+        forwarded: Option<ForwardedOrigin>,
+    ) -> Arrival<'a> {
+        let is_direct = forwarded.is_none();
+        let is_secure = forwarded
+            .and_then(|origin| origin.is_secure)
+            .unwrap_or(self.is_secure);
+        Arrival {
+            request_id,
+            protocol: request::protocol(&parts.headers, parts.uri.query()),
+            from,
+            is_secure,
+            forwarder: if is_direct { self.forwarder.as_ref() } else { None },
+            balanced_at: (self.balancing.has_balancer && is_direct).then(Instant::now),
+        }
+    }
+
+    /// Encodes a refusal. Behind a load balancer, a response that reports an outage is delayed.
+    async fn respond_with_error(
+        &self,
+        arrival: &Arrival<'_>,
+        version: Version,
+        refusal: Refusal,
+    ) -> Response<Full<Bytes>> {
+        let refusal = self.retryable_if_fenced(refusal, arrival.protocol);
+        let mut response = error_response(&refusal, arrival.protocol, arrival.request_id);
+
+        if let Some(arrived_at) = arrival.balanced_at
+            && balancing::is_outage(&refusal)
+        {
+            Box::pin(balancing::await_balancer(
+                arrived_at,
+                version,
+                response.headers_mut(),
+            ))
+            .await;
+        }
+        response
+    }
+
     /// Authenticates a request and runs or forwards it. Sets `is_authenticated` once the signature is
     /// verified, even if the operation then fails.
     ///
     /// The futures of all paths except that of a local KMS call are boxed, to keep this future small.
     async fn execute<B>(
         &self,
-        (request_id, from, is_secure): (&str, SocketAddr, bool),
-        forwarder: Option<&RegionForwarder>,
-        protocol: AwsService,
+        arrival: &Arrival<'_>,
         parts: &mut Parts,
         body: B,
         is_authenticated: &mut bool,
@@ -211,11 +224,12 @@ impl AwsApi {
     where
         B: Body<Data = Bytes>,
     {
+        let protocol = arrival.protocol;
         if protocol == AwsService::Sts {
             Presigned::move_to_headers(parts)?;
         }
         if protocol == AwsService::Sts && !parts.headers.contains_key(AUTHORIZATION) {
-            let session = Box::pin(self.assume_with_web_identity((request_id, from), parts, body)).await?;
+            let session = Box::pin(self.assume_with_web_identity(arrival, parts, body)).await?;
             *is_authenticated = true;
             return Ok(Outcome::Local(session));
         }
@@ -223,17 +237,12 @@ impl AwsApi {
         let authenticator = scope
             .as_ref()
             .map_or(&self.authenticator, OtherScope::authenticator);
-        let deadline = Instant::now() + CALL_DURATION_MAX;
-        self.service.await_ready(deadline).await?;
+
         // Look up the key before reading the body, so that a client without a valid access key id cannot use
         // the memory for authenticated bodies.
-        let mut key = match authenticator
-            .find_key(&auth, self.service.stand_in.guest_regions(), deadline)
-            .await
-        {
+        let mut key = match self.find_key_when_ready(authenticator, &auth).await {
             Err(Refusal::UnknownClient) => {
-                let arrival = (request_id, from, is_secure);
-                Box::pin(self.record_deactivated_key(arrival, (authenticator, &auth), parts, body)).await;
+                Box::pin(self.record_deactivated_key(arrival, authenticator, &auth, parts, body)).await;
                 return Err(Refusal::UnknownClient);
             }
             key => key?,
@@ -243,36 +252,18 @@ impl AwsApi {
         let authenticated =
             authenticator.verify_caller(parts, std::mem::take(&mut body.bytes), &auth, key)?;
         *is_authenticated = true;
-        let Authenticated {
-            caller,
-            signed,
-            timed_view,
-        } = authenticated;
-        let mut incoming = AuthenticatedRequest {
-            context: self
-                .service
-                .context(caller, (from, is_secure), user_agent(&signed.parts.headers)),
-            request_id,
-            deadline,
-            routing: None,
-            read_at: timed_view.as_ref().map(|view| view.read_at),
-            timed_view,
-        };
-        let partner = scope.as_ref().map(|scope| scope.authenticator().region());
-        incoming.context.addressed_region = partner
-            .filter(|region| self.service.replication.is_partner(region))
-            .cloned();
-        let addressed = match &scope {
-            Some(OtherScope::Peer(region)) => Some(&**region),
-            _ => None,
-        };
-        if addressed.is_some() || (protocol == AwsService::Kms && self.may_go_to_primary(&signed)) {
+        let (incoming, signed) = self.add_context(arrival, scope.as_ref(), authenticated, deadline);
+
+        let addressed = scope.as_ref().and_then(OtherScope::peer);
+        let may_run_elsewhere =
+            addressed.is_some() || (protocol == AwsService::Kms && self.may_go_to_primary(&signed));
+        if may_run_elsewhere {
             let router = Router {
                 api: self,
-                forwarder,
+                forwarder: arrival.forwarder,
                 addressed,
                 signed,
-                origin: (from, is_secure),
+                origin: (arrival.from, arrival.is_secure),
             };
             return Box::pin(router.run(&auth, incoming)).await;
         }
@@ -285,56 +276,23 @@ impl AwsApi {
                 running.await
             }
             AwsService::Sts => Box::pin(self.call_sts(incoming, &signed)).await,
-            AwsService::Iam => {
-                return Box::pin(self.call_iam(&auth, incoming, &signed, forwarder, from)).await;
-            }
+            AwsService::Iam => return Box::pin(self.call_iam(arrival, &auth, incoming, &signed)).await,
             AwsService::CloudTrail => Box::pin(self.look_up_events(incoming, &signed)).await,
         };
         response.map(Outcome::Local)
     }
 
-    /// Parses the head of a request. Also returns the region that it is signed for, unless that is this one.
-    fn parse_head(
+    /// Waits until the node may serve, and looks up the access key or session that the request names.
+    async fn find_key_when_ready(
         &self,
-        parts: &mut Parts,
-        protocol: AwsService,
-    ) -> Result<(AuthHeaders, Option<OtherScope>), Refusal> {
-        let own = &self.authenticator;
-        let now = own.clock().now();
-        let refusal = match parse_request_head(parts, protocol, own.region(), now) {
-            Ok(auth) => return Ok((auth, None)),
-            Err(refusal) => refusal,
-        };
-        let peer = self
-            .forwarder
-            .as_ref()
-            .and_then(|forwarder| forwarder.peer_in_scope(own, &parts.headers, protocol));
-        let global = || self.global_authenticator(&parts.headers, protocol).map(Box::new);
-        let scope = (peer.map(OtherScope::Peer))
-            .or_else(|| global().map(OtherScope::Global))
-            .ok_or(refusal)?;
-        let auth = parse_request_head(parts, protocol, scope.authenticator().region(), now)?;
-        Ok((auth, Some(scope)))
-    }
-
-    /// Returns an authenticator for a request to a global service that is signed for another region.
-    ///
-    /// In AWS, IAM has one global endpoint, and clients sign either for `us-east-1` or for their own region.
-    /// Every region therefore accepts all of these scopes. Older SDKs treat STS as global too. Sessions belong
-    /// to a region, so that scope is accepted only if it does not name a paired region.
-    fn global_authenticator(&self, headers: &HeaderMap, protocol: AwsService) -> Option<Authenticator> {
-        let region = sigv4::scope_region(headers)?.parse::<RegionName>().ok()?;
-        let (is_global, is_paired) = (
-            region.as_str() == GLOBAL_REGION,
-            self.authenticator.is_paired_with(&region),
-        );
-        let is_known = match protocol {
-            AwsService::Iam => is_global || is_paired,
-            AwsService::Sts => is_global && !is_paired,
-            AwsService::Kms | AwsService::CloudTrail => false,
-        };
-        let is_other = region != *self.authenticator.region();
-        (is_known && is_other).then(|| self.authenticator.for_region(region))
+        authenticator: &Authenticator,
+        auth: &AuthHeaders,
+    ) -> Result<UnverifiedKey, Refusal> {
+        let deadline = Instant::now() + CALL_DURATION_MAX;
+        self.service.await_ready(deadline).await?;
+        authenticator
+            .find_key(auth, self.service.stand_in.guest_regions(), deadline)
+            .await
     }
 
     /// Reads the body. If it has not fully arrived, first releases the state view held by `key`, so that a
@@ -354,6 +312,40 @@ impl AwsApi {
         }
         key.release_view();
         reading.await
+    }
+
+    /// Builds the context in which a verified request is authorized.
+    fn add_context<'a, 's>(
+        &self,
+        arrival: &Arrival<'a>,
+        scope: Option<&OtherScope>,
+        authenticated: Authenticated<'s>,
+        deadline: Instant,
+    ) -> (AuthenticatedRequest<'a>, Signed<'s>) {
+        let Authenticated {
+            caller,
+            signed,
+            timed_view,
+        } = authenticated;
+
+        let origin = (arrival.from, arrival.is_secure);
+        let mut context = self
+            .service
+            .context(caller, origin, user_agent(&signed.parts.headers));
+        context.addressed_region = scope
+            .map(|scope| scope.authenticator().region())
+            .filter(|region| self.service.replication.is_partner(region))
+            .cloned();
+
+        let incoming = AuthenticatedRequest {
+            context,
+            request_id: arrival.request_id,
+            deadline,
+            routing: None,
+            read_at: timed_view.as_ref().map(|view| view.read_at),
+            timed_view,
+        };
+        (incoming, signed)
     }
 
     /// Decodes a KMS request and returns the future that runs it.

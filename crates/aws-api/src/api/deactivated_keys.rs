@@ -1,7 +1,7 @@
 //! Records correctly signed calls whose access key or account is deactivated. They show that a revoked secret
 //! is still in use. The response is the same as for an unknown key, whether or not the signature is correct.
 
-use super::{AuthenticatedRequest, AwsApi, user_agent};
+use super::{Arrival, AuthenticatedRequest, AwsApi, user_agent};
 use crate::authenticate::Authenticator;
 use crate::sigv4::{AuthHeaders, AwsService};
 use crate::{request, sts};
@@ -14,7 +14,6 @@ use kms_iam::{Form, IamOperation, sts_operation};
 use kms_platform::errors::OperationError;
 use kms_service::call::CALL_DURATION_MAX;
 use kms_service::{CallAction, ReadOnly};
-use std::net::SocketAddr;
 use tokio::time::Instant;
 
 impl AwsApi {
@@ -22,8 +21,9 @@ impl AwsApi {
     /// record is written.
     pub(super) async fn record_deactivated_key<B>(
         &self,
-        (request_id, from, is_secure): (&str, SocketAddr, bool),
-        (authenticator, auth): (&Authenticator, &AuthHeaders),
+        arrival: &Arrival<'_>,
+        authenticator: &Authenticator,
+        auth: &AuthHeaders,
         parts: &Parts,
         body: B,
     ) -> Option<()>
@@ -40,15 +40,18 @@ impl AwsApi {
             .verify_caller(parts, body.bytes.clone(), auth, key)
             .ok()?;
         // A revoked secret must not be enough to flood the trail.
-        if !self.failed_tokens.allows_another(from.ip()) {
+        let may_record = self.failed_tokens.allows_another(arrival.from.ip());
+        if !may_record {
             return None;
         }
         let headers = &known.signed.parts.headers;
         let incoming = AuthenticatedRequest {
-            context: self
-                .service
-                .context(known.caller, (from, is_secure), user_agent(headers)),
-            request_id,
+            context: self.service.context(
+                known.caller,
+                (arrival.from, arrival.is_secure),
+                user_agent(headers),
+            ),
+            request_id: arrival.request_id,
             deadline: Instant::now() + CALL_DURATION_MAX,
             timed_view: None,
             read_at: None,

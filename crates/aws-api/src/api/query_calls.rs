@@ -1,7 +1,6 @@
 //! Runs authenticated requests of the query protocol: STS and IAM.
 
-use super::{AuthenticatedRequest, AwsApi, Outcome};
-use crate::forwarding::RegionForwarder;
+use super::{Arrival, AuthenticatedRequest, AwsApi, Outcome};
 use crate::refusal::Refusal;
 use crate::sigv4::{AuthHeaders, AwsService, PresentedRequest, Signed};
 use crate::{home_region, query, request, sts};
@@ -16,7 +15,6 @@ use kms_iam::{
 use kms_platform::errors::OperationError;
 use kms_platform::http::SecretBuffer;
 use kms_service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 impl AwsApi {
@@ -74,11 +72,10 @@ impl AwsApi {
     /// Runs an IAM operation, or forwards it to the account's home region.
     pub(super) async fn call_iam(
         &self,
+        arrival: &Arrival<'_>,
         auth: &AuthHeaders,
         mut incoming: AuthenticatedRequest<'_>,
         signed: &Signed<'_>,
-        forwarder: Option<&RegionForwarder>,
-        from: SocketAddr,
     ) -> Result<Outcome, Refusal> {
         let parsed = match request::parameters(AwsService::Iam, signed.parts, &signed.body) {
             Ok(parsed) => parsed,
@@ -108,8 +105,8 @@ impl AwsApi {
         }
         let call = incoming.call(operation, invocation);
         let home = home_region::destination(&self.authenticator.node().view().state, &call);
-        if let Some((forwarder, home)) = forwarder.zip(home) {
-            let origin = (from, call.context.is_secure);
+        if let Some((forwarder, home)) = arrival.forwarder.zip(home) {
+            let origin = (arrival.from, call.context.is_secure);
             return forwarder
                 .forward_to_home(&self.authenticator, home, signed, origin, call.deadline)
                 .await
