@@ -226,39 +226,11 @@ fn time_of(seconds: f64, nanos: i32) -> Timestamp {
 fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     let mut event: Event<'_> = serde_json::from_str(&line.text).unwrap_or_default();
     let is_own = event.recipient_account_id == account.to_string();
-    let mut text = line.text.clone();
-    if !is_own {
-        let caller = event.user_identity.take().unwrap_or_default();
-        event.user_identity = Some(Identity {
-            kind: "AWSAccount".into(),
-            principal_id: caller.principal_id,
-            account_id: caller.account_id,
-            ..Identity::default()
-        });
-        let mut record: serde_json::Map<_, _> = serde_json::from_str(&text).unwrap_or_default();
-        record.retain(|member, _| !matches!(member.as_str(), "additionalEventData" | "chain"));
-        if let Some(count) = event
-            .additional_event_data
-            .as_ref()
-            .and_then(|data| data.item_count)
-        {
-            record.insert(
-                "additionalEventData".to_owned(),
-                serde_json::json!({"itemCount": count}),
-            );
-        }
-        record.insert("userIdentity".to_owned(), serde_json::json!(event.user_identity));
-        record.insert("recipientAccountId".to_owned(), account.to_string().into());
-        // Records of earlier releases have one id for both accounts.
-        record
-            .entry("sharedEventID")
-            .or_insert_with(|| event.event_id.as_ref().into());
-        if let Some(id) = event.owners_event_id() {
-            record.insert("eventID".to_owned(), id.as_str().into());
-            event.event_id = id.into();
-        }
-        text = serde_json::Value::Object(record).to_string();
-    }
+    let text = if is_own {
+        line.text.clone()
+    } else {
+        redact_for_owner(&mut event, &line.text, account)
+    };
     let identity = event.user_identity.unwrap_or_default();
     let resources = event.resources.into_iter().map(|resource| EventResource {
         resource_type: resource.kind.into_owned(),
@@ -275,6 +247,44 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
         resources: resources.collect(),
         cloud_trail_event: text,
     }
+}
+
+/// Reduces the `event` of another account's caller to what `account` may see. Returns the record `text` with
+/// the same changes.
+fn redact_for_owner(event: &mut Event<'_>, text: &str, account: AccountId) -> String {
+    let caller = event.user_identity.take().unwrap_or_default();
+    event.user_identity = Some(Identity {
+        kind: "AWSAccount".into(),
+        principal_id: caller.principal_id,
+        account_id: caller.account_id,
+        ..Identity::default()
+    });
+
+    let mut record: serde_json::Map<_, _> = serde_json::from_str(text).unwrap_or_default();
+    record.retain(|member, _| !matches!(member.as_str(), "additionalEventData" | "chain"));
+    if let Some(count) = event
+        .additional_event_data
+        .as_ref()
+        .and_then(|data| data.item_count)
+    {
+        record.insert(
+            "additionalEventData".to_owned(),
+            serde_json::json!({"itemCount": count}),
+        );
+    }
+    record.insert("userIdentity".to_owned(), serde_json::json!(event.user_identity));
+    record.insert("recipientAccountId".to_owned(), account.to_string().into());
+
+    // Records of earlier releases have one id for both accounts.
+    record
+        .entry("sharedEventID")
+        .or_insert_with(|| event.event_id.as_ref().into());
+    if let Some(id) = event.owners_event_id() {
+        record.insert("eventID".to_owned(), id.as_str().into());
+        event.event_id = id.into();
+    }
+
+    serde_json::Value::Object(record).to_string()
 }
 
 /// Returns a placeholder event for a node that could not be searched.

@@ -24,8 +24,7 @@ impl AwsApi {
         incoming: AuthenticatedRequest<'_>,
         signed: &Signed<'_>,
     ) -> Result<Bytes, Refusal> {
-        let (protocol, request_id) = (AwsService::Sts, incoming.request_id);
-        let parsed = match request::parameters(protocol, signed.parts, &signed.body) {
+        let parsed = match request::parameters(AwsService::Sts, signed.parts, &signed.body) {
             Ok(parsed) => parsed,
             Err(refusal) => {
                 return Err(self
@@ -33,38 +32,65 @@ impl AwsApi {
                     .await);
             }
         };
-        if parsed.action != sts::GET_CALLER_IDENTITY {
-            let operation = sts_operation(&parsed.action)
-                .ok_or_else(|| query::unknown_action(protocol, parsed.action.clone()))?;
-            let request = SessionRequest::new(
-                operation.0,
-                Form::new(parsed.parameters),
-                &incoming.context.caller,
-            );
-            let call = incoming.call(operation, None);
-            if call.context.addressed_region.is_some() && operation.is_change() {
-                let text = format!("A stand-in does not serve {}.", operation.0);
-                return Err(self
-                    .service
-                    .reject(call, KmsError::UnsupportedOperation(text).into())
-                    .await
-                    .into());
-            }
-            let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
-                begin_session::<PresentedRequest<'_>>(&self.service, &call, &request.form).await
-            };
-            let session = self.service.handle(call, Ok(request), begin).await?;
-            let xml = query::response(protocol, &parsed.action, &session, request_id);
-            return Ok(SecretBuffer::from(xml).into());
+
+        let form = Form::new(parsed.parameters);
+        if parsed.action == sts::GET_CALLER_IDENTITY {
+            self.identify_caller(incoming, signed, form).await
+        } else {
+            self.start_session(incoming, &parsed.action, form).await
         }
+    }
+
+    /// Runs an STS operation that issues credentials.
+    async fn start_session(
+        &self,
+        incoming: AuthenticatedRequest<'_>,
+        action: &str,
+        form: Form,
+    ) -> Result<Bytes, Refusal> {
+        let request_id = incoming.request_id;
+        let operation =
+            sts_operation(action).ok_or_else(|| query::unknown_action(AwsService::Sts, action.to_owned()))?;
+        let request = SessionRequest::new(operation.0, form, &incoming.context.caller);
+        let call = incoming.call(operation, None);
+
+        if call.context.addressed_region.is_some() && operation.is_change() {
+            let text = format!("A stand-in does not serve {}.", operation.0);
+            return Err(self
+                .service
+                .reject(call, KmsError::UnsupportedOperation(text).into())
+                .await
+                .into());
+        }
+
+        let begin = async |call: Arc<Call<_>>, request: SessionRequest| {
+            begin_session::<PresentedRequest<'_>>(&self.service, &call, &request.form).await
+        };
+        let session = self.service.handle(call, Ok(request), begin).await?;
+
+        let xml = query::response(AwsService::Sts, action, &session, request_id);
+        Ok(SecretBuffer::from(xml).into())
+    }
+
+    /// Runs GetCallerIdentity.
+    async fn identify_caller(
+        &self,
+        incoming: AuthenticatedRequest<'_>,
+        signed: &Signed<'_>,
+        form: Form,
+    ) -> Result<Bytes, Refusal> {
+        let checked = check_sts_parameters(sts::GET_CALLER_IDENTITY, &form);
+        drop(form);
+
+        let request_id = incoming.request_id;
         let call = incoming.call(ReadOnly(Action::GetCallerIdentity), None);
         let execute = async |call: Arc<Call<_>>, ()| get_caller_identity(&self.service, &call).await;
-        let checked = check_sts_parameters(&parsed.action, &Form::new(parsed.parameters));
         let caller = self.service.handle(call, checked, execute).await?;
+
         let identity = sts::caller_identity(&caller);
         let body = match sts::accepts_json(signed.parts) {
             true => sts::json_response(&identity, request_id),
-            false => query::response(protocol, &parsed.action, &identity, request_id),
+            false => query::response(AwsService::Sts, sts::GET_CALLER_IDENTITY, &identity, request_id),
         };
         Ok(body.into())
     }

@@ -116,6 +116,18 @@ impl Router<'_> {
                 return Ok(outcome);
             }
         }
+
+        self.manage_as_stand_in(auth, incoming, region, operation).await
+    }
+
+    /// Manages a linked key in place of the addressed `region`.
+    async fn manage_as_stand_in(
+        &self,
+        auth: &AuthHeaders,
+        incoming: AuthenticatedRequest<'_>,
+        region: &RegionName,
+        operation: Operation,
+    ) -> Result<Outcome, Refusal> {
         let unserved = || {
             let text = format!(
                 "{} is standing in for {region} and cannot serve this request: it manages only existing protected and linked keys, \
