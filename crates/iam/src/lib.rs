@@ -49,6 +49,7 @@ pub use sessions::{
 use kms_authz::{Action, Parameters};
 use kms_platform::errors::OperationError;
 use kms_service::{Call, CallAction, Service};
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// A supported IAM operation.
@@ -112,21 +113,27 @@ macro_rules! operations {
         impl Iam {
             /// Validates the parameters and runs the call's operation.
             ///
+            /// The future is boxed so that the operations are compiled once, in this crate, and not in every
+            /// crate that awaits them.
+            ///
             /// # Errors
             /// If a parameter is invalid, the caller is not authorized, or the operation fails.
-            pub async fn execute(
+            pub fn execute(
                 service: Arc<Service>,
                 call: Arc<Call<IamOperation>>,
                 form: Form,
-            ) -> Result<ResponseValue, OperationError> {
-                parameters::check(call.action.name, &form)?;
-                form.check_lists()?;
-                let parameters = form.parameters_of(call.action.name);
-                let iam = Self { service, call, form, parameters };
-                match iam.call.action.name {
-                    $(stringify!($name) => Box::pin($module::$function(&iam $(, $of)?)).await,)+
-                    _ => Ok(ResponseValue::none()),
-                }
+            ) -> Pin<Box<dyn Future<Output = Result<ResponseValue, OperationError>> + Send>> {
+                Box::pin(async move {
+                    parameters::check(call.action.name, &form)?;
+                    form.check_lists()?;
+
+                    let parameters = form.parameters_of(call.action.name);
+                    let iam = Self { service, call, form, parameters };
+                    match iam.call.action.name {
+                        $(stringify!($name) => Box::pin($module::$function(&iam $(, $of)?)).await,)+
+                        _ => Ok(ResponseValue::none()),
+                    }
+                })
             }
         }
     };
