@@ -64,27 +64,14 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
     let request = form.required("SignedRequest")?;
     let presented = R::read(request).ok_or_else(invalid_signed_request)?;
     let request = presented.claims();
-    let source_arn = form.get("SourceArn").map(str::to_owned);
-    if source_arn
-        .as_ref()
-        .is_some_and(|arn| arn.len() > SOURCE_ARN_BYTES_MAX || !arn.starts_with("arn:"))
-    {
-        return Err(KmsError::Validation("SourceArn must be an ARN of at most 2048 bytes".into()).into());
-    }
-    let source_account = form.get("SourceAccount");
-    if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
-        return Err(KmsError::Validation("SourceAccount must have 12 digits".into()).into());
-    }
+    let source_arn = source_arn(form)?;
+    let source_account = source_account(form)?;
     let begin = |authorizer: &Authorizer<'_, StsOperation>| {
         let allowed = authorizer.caller()?;
         let state = allowed.state();
         let name = service_name_of(service, &call.context.caller, state)?;
-        let matches_request = request.service == name && request.region == service.region.as_str();
-        let age_ms = i128::from(call.context.time.0) - i128::from(request.signed_at.as_millisecond());
-        let is_fresh = (-i128::from(AHEAD_MS)..i128::from(FRESH_MS)).contains(&age_ms);
-        if !matches_request || !is_fresh {
-            return Err(invalid_signed_request());
-        }
+
+        check_scope_and_age(service, request, &name, call.context.time)?;
         let (caller, secret) = claimed_signer(service, state, request, call.context.time)?;
         if !presented.is_signed_with(&secret) {
             return Err(invalid_signed_request());
@@ -92,7 +79,7 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         let until = u64::try_from(request.signed_at.as_millisecond()).unwrap_or(0) + FRESH_MS;
         let via = Via {
             service: name.clone(),
-            source_arn: source_arn.clone(),
+            source_arn: source_arn.map(str::to_owned),
             source_account: source_account.map(str::to_owned),
         };
         let mut session = Session {
@@ -103,15 +90,7 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         };
         // Blocking the service also ends the session.
         session.inherited.add_origin(state, &call.context.caller);
-        // Issue no credentials for a caller that is blocked or deleted.
-        let as_caller = Context {
-            caller: Caller::Session(session.clone().into()),
-            ..call.context.clone()
-        };
-        authorizer
-            .with_call_context(&as_caller)
-            .caller()
-            .map_err(|_| invalid_signed_request())?;
+        check_signer_is_active(authorizer, call, &session)?;
         let used = match request.token {
             None => IdentityId::AccessKey(request.access_key),
             Some(_) => IdentityId::IamResource(session.of),
@@ -129,6 +108,55 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         ensure_service_key(service, call, &name, account).await?;
     }
     Ok(answer)
+}
+
+fn source_arn(form: &Form) -> Result<Option<&str>, OperationError> {
+    let source_arn = form.get("SourceArn");
+    if source_arn.is_some_and(|arn| arn.len() > SOURCE_ARN_BYTES_MAX || !arn.starts_with("arn:")) {
+        return Err(KmsError::Validation("SourceArn must be an ARN of at most 2048 bytes".into()).into());
+    }
+    Ok(source_arn)
+}
+
+fn source_account(form: &Form) -> Result<Option<&str>, OperationError> {
+    let source_account = form.get("SourceAccount");
+    if source_account.is_some_and(|account| account.parse::<AccountId>().is_err()) {
+        return Err(KmsError::Validation("SourceAccount must have 12 digits".into()).into());
+    }
+    Ok(source_account)
+}
+
+/// Rejects a request unless it claims a fresh signature for the service `name` in this region.
+fn check_scope_and_age(
+    service: &Service,
+    request: &SignatureClaims<'_>,
+    name: &str,
+    now: Timestamp,
+) -> Result<(), OperationError> {
+    let matches_request = request.service == name && request.region == service.region.as_str();
+    let age_ms = i128::from(now.0) - i128::from(request.signed_at.as_millisecond());
+    let is_fresh = (-i128::from(AHEAD_MS)..i128::from(FRESH_MS)).contains(&age_ms);
+    if !matches_request || !is_fresh {
+        return Err(invalid_signed_request());
+    }
+    Ok(())
+}
+
+/// Rejects a session whose principal is blocked or deleted.
+fn check_signer_is_active(
+    authorizer: &Authorizer<'_, StsOperation>,
+    call: &Call<StsOperation>,
+    session: &Session,
+) -> Result<(), OperationError> {
+    let as_caller = Context {
+        caller: Caller::Session(session.clone().into()),
+        ..call.context.clone()
+    };
+    authorizer
+        .with_call_context(&as_caller)
+        .caller()
+        .map_err(|_| invalid_signed_request())?;
+    Ok(())
 }
 
 /// The single error for every defect of a presented request, so that it reveals nothing about the signer.

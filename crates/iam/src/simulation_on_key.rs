@@ -1,14 +1,14 @@
 //! SimulatePrincipalPolicy with a `KeyId`, which AWS does not have. It evaluates calls on a real key, with
 //! its policy, grants, tags and aliases, and with this region's blocks.
 
-use crate::{Iam, ResponseValue};
+use crate::{Form, Iam, ResponseValue};
 use kms_authz::{
     Action, Caller, Context, Issuer, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
     condition_parameters, evaluate,
 };
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
-use kms_domain::vocabulary::{EncryptionContext, IamKind, Malformed, Timestamp};
+use kms_domain::vocabulary::{EncryptionContext, IamKind, KeyReference, Malformed, Timestamp};
 use kms_domain::{Operation, State};
 use kms_platform::errors::{OperationError, invalid};
 use kms_service::audit::reasons;
@@ -36,46 +36,13 @@ const HYPOTHETICAL_PARAMETERS: [&str; 6] = [
 ];
 
 pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, OperationError> {
-    let form = &iam.form;
-    if let Some(name) = HYPOTHETICAL_PARAMETERS
-        .iter()
-        .find(|name| form.get(name).is_some() || !form.list(name).is_empty())
-    {
-        return Err(invalid(format!("{name} cannot be given with KeyId")));
-    }
-    let actions = form.list("ActionNames");
-    if actions.len().max(form.structures("ContextEntries").count()) > LISTED_MAX {
-        return Err(invalid(format!(
-            "at most {LISTED_MAX} actions and context entries can be simulated on a key"
-        )));
-    }
-    let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
-    let is_about_grant = |action: &&Action| {
-        matches!(
-            action,
-            Action::Kms(Operation::CreateGrant | Operation::RetireGrant)
-        )
-    };
-    if let Some(action) = actions.iter().find(is_about_grant) {
-        return Err(invalid(format!(
-            "{action} cannot be simulated because it depends on the grant; call it with DryRun instead"
-        )));
-    }
+    reject_hypothetical_inputs(&iam.form)?;
+    let actions = requested_actions(&iam.form)?;
     let reference = key_reference("keyId", key, KeyForms::Any)?;
     let (mut given, pairs) = context_entries(iam)?;
     let reads_last_use = [Operation::DisableKey, Operation::ScheduleKeyDeletion].map(Action::Kms);
-    if actions.iter().any(|action| reads_last_use.contains(action))
-        && let Resource::Key(key) = iam
-            .service
-            .read(&iam.call, |authorizer| authorizer.key_to_explain(&reference))
-            .await?
-    {
-        let newest = iam
-            .service
-            .unflushed_uses
-            .newest(key.name(), iam.call.deadline)
-            .await;
-        given.unflushed_use = newest.map(|usage| usage.at);
+    if actions.iter().any(|action| reads_last_use.contains(action)) {
+        given.unflushed_use = unflushed_use(iam, &reference).await?;
     }
     iam.read_principal(|authorizer, state, principal| {
         if principal.kind() == IamKind::Group {
@@ -115,6 +82,58 @@ pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, Oper
         iam.page_in_order("EvaluationResults", results.collect())
     })
     .await
+}
+
+fn reject_hypothetical_inputs(form: &Form) -> Result<(), OperationError> {
+    if let Some(name) = HYPOTHETICAL_PARAMETERS
+        .iter()
+        .find(|name| form.get(name).is_some() || !form.list(name).is_empty())
+    {
+        return Err(invalid(format!("{name} cannot be given with KeyId")));
+    }
+    Ok(())
+}
+
+/// Checks the size of the request, and returns its actions if they can all be simulated.
+fn requested_actions(form: &Form) -> Result<Vec<Action>, OperationError> {
+    let actions = form.list("ActionNames");
+    if actions.len().max(form.structures("ContextEntries").count()) > LISTED_MAX {
+        return Err(invalid(format!(
+            "at most {LISTED_MAX} actions and context entries can be simulated on a key"
+        )));
+    }
+    let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
+
+    let is_about_grant = |action: &&Action| {
+        matches!(
+            action,
+            Action::Kms(Operation::CreateGrant | Operation::RetireGrant)
+        )
+    };
+    if let Some(action) = actions.iter().find(is_about_grant) {
+        return Err(invalid(format!(
+            "{action} cannot be simulated because it depends on the grant; call it with DryRun instead"
+        )));
+    }
+    Ok(actions)
+}
+
+/// Returns the time of the key's newest use that the nodes have not yet written to the state.
+async fn unflushed_use(iam: &Iam, reference: &KeyReference) -> Result<Option<Timestamp>, OperationError> {
+    let resource = iam
+        .service
+        .read(&iam.call, |authorizer| authorizer.key_to_explain(reference))
+        .await?;
+    let Resource::Key(key) = resource else {
+        return Ok(None);
+    };
+
+    let newest = iam
+        .service
+        .unflushed_uses
+        .newest(key.name(), iam.call.deadline)
+        .await;
+    Ok(newest.map(|usage| usage.at))
 }
 
 fn action_named(name: &str) -> Result<Action, OperationError> {

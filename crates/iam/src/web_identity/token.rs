@@ -30,36 +30,8 @@ pub(super) fn identity(
         ));
     }
     let subject = text("sub").ok_or_else(|| missing("sub"))?;
-    let time = |name: &str| match claims.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(value) => match value.as_f64() {
-            Some(seconds) => Ok(Some(Timestamp((seconds * 1_000.0) as u64))),
-            None => Err(TokenError::Invalid(format!(
-                "The token's {name} claim must be a number"
-            ))),
-        },
-    };
-    if time("exp")?.ok_or_else(|| missing("exp"))? <= now {
-        return Err(TokenError::Expired);
-    }
-    let begins = time("nbf")?.max(time("iat")?);
-    if begins.is_some_and(|begins| begins > now.plus_ms(AHEAD_MS_MAX)) {
-        return Err(TokenError::invalid("The token is not valid yet"));
-    }
-    let client_ids = provider.provider.as_ref().map(|provider| &provider.client_ids);
-    let audience = match claims.get("aud") {
-        Some(Value::String(one)) => vec![one.as_str()],
-        Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
-        _ => return Err(missing("aud")),
-    };
-    // As in AWS, the authorized party (`azp`) takes precedence. Keycloak names the client only there.
-    let client_id = text("azp")
-        .into_iter()
-        .chain(audience)
-        .find(|one| client_ids.is_some_and(|ids| ids.contains(*one)));
-    let client_id = client_id
-        .ok_or_else(|| TokenError::invalid("Incorrect token audience"))?
-        .to_owned();
+    check_validity_period(claims, now)?;
+    let client_id = matching_client_id(claims, provider)?.to_owned();
     let address = provider.name.to_lowercase();
     let mut known = condition_keys(claims, &address, trust_policy);
     // Conditions see the matching client id as `aud`, and the token's original audience as `oaud`.
@@ -78,6 +50,50 @@ pub(super) fn identity(
         tags: session_tags(claims)?,
         claims: known,
     })
+}
+
+fn check_validity_period(claims: &Map<String, Value>, now: Timestamp) -> Result<(), TokenError> {
+    let time = |name: &str| match claims.get(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(value) => match value.as_f64() {
+            Some(seconds) => Ok(Some(Timestamp((seconds * 1_000.0) as u64))),
+            None => Err(TokenError::Invalid(format!(
+                "The token's {name} claim must be a number"
+            ))),
+        },
+    };
+
+    let expires = time("exp")?.ok_or_else(|| TokenError::missing_claim("exp"))?;
+    if expires <= now {
+        return Err(TokenError::Expired);
+    }
+
+    let begins = time("nbf")?.max(time("iat")?);
+    if begins.is_some_and(|begins| begins > now.plus_ms(AHEAD_MS_MAX)) {
+        return Err(TokenError::invalid("The token is not valid yet"));
+    }
+    Ok(())
+}
+
+/// Returns the first client that the token names and the provider lists.
+fn matching_client_id<'c>(
+    claims: &'c Map<String, Value>,
+    provider: &IamResource,
+) -> Result<&'c str, TokenError> {
+    let client_ids = provider.provider.as_ref().map(|provider| &provider.client_ids);
+    let audience = match claims.get("aud") {
+        Some(Value::String(one)) => vec![one.as_str()],
+        Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
+        _ => return Err(TokenError::missing_claim("aud")),
+    };
+
+    // As in AWS, the authorized party (`azp`) takes precedence. Keycloak names the client only there.
+    let authorized_party = claims.get("azp").and_then(Value::as_str);
+    authorized_party
+        .into_iter()
+        .chain(audience)
+        .find(|one| client_ids.is_some_and(|ids| ids.contains(*one)))
+        .ok_or_else(|| TokenError::invalid("Incorrect token audience"))
 }
 
 #[cfg(test)]
