@@ -37,32 +37,19 @@ pub(crate) async fn re_encrypt(
         request.destination_encryption_algorithm.as_deref(),
         &destination_context,
     )?;
+    let target = EncryptionTarget {
+        key_id: &request.destination_key_id,
+        algorithm: to,
+        context: &destination_context,
+    };
     if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
-        let source = named_key("SourceKeyId", request.source_key_id.as_deref())?;
-        let authorize = |authorizer: &Authorizer<'_>,
-                         context,
-                         (member, id, algorithm): (&str, &str, EncryptionAlgorithm)| {
-            let key = authorizer
-                .with_encryption_context(context)
-                .key(member, id, KeyForms::Any)?;
-            key.into_usable_with(algorithm)
-                .map(drop)
-                .map_err(OperationError::from)
+        let source = EncryptionTarget {
+            key_id: named_key("SourceKeyId", request.source_key_id.as_deref())?,
+            algorithm: from,
+            context: &source_context,
         };
         service
-            .read(call, |authorizer| {
-                let destination = ("destinationKeyId", request.destination_key_id.as_str(), to);
-                let is_same = names_same_key(authorizer, source, destination.1);
-                let (of_source, of_destination) = (parameters(from, is_same), parameters(to, is_same));
-                let source_authorizer = authorizer
-                    .for_action(Action::ReEncryptFrom)
-                    .with_parameters(&of_source);
-                authorize(&source_authorizer, &source_context, ("sourceKeyId", source, from))?;
-                let destination_authorizer = authorizer
-                    .for_action(Action::ReEncryptTo)
-                    .with_parameters(&of_destination);
-                authorize(&destination_authorizer, &destination_context, destination)
-            })
+            .read(call, |authorizer| check_named_keys(authorizer, &source, &target))
             .await?;
         return Err(KmsError::DryRun.into());
     }
@@ -74,11 +61,6 @@ pub(crate) async fn re_encrypt(
         context: &source_context,
         key_member: "sourceKeyId",
         key_id: request.source_key_id.as_deref(),
-    };
-    let target = EncryptionTarget {
-        key_id: &request.destination_key_id,
-        algorithm: to,
-        context: &destination_context,
     };
     let dry_run = request.dry_run;
     identify_single_key(service, call, &input).await?;
@@ -106,6 +88,28 @@ pub(crate) async fn re_encrypt(
         source_encryption_algorithm: from.to_string(),
         destination_encryption_algorithm: to.to_string(),
     })
+}
+
+/// Checks that the caller could use both keys, for a dry run that ignores the ciphertext.
+fn check_named_keys(
+    authorizer: &Authorizer<'_>,
+    source: &EncryptionTarget<'_>,
+    destination: &EncryptionTarget<'_>,
+) -> Result<(), OperationError> {
+    let is_same = names_same_key(authorizer, source.key_id, destination.key_id);
+
+    for (action, member, named) in [
+        (Action::ReEncryptFrom, "sourceKeyId", source),
+        (Action::ReEncryptTo, "destinationKeyId", destination),
+    ] {
+        let key = authorizer
+            .for_action(action)
+            .with_parameters(&parameters(named.algorithm, is_same))
+            .with_encryption_context(named.context)
+            .key(member, named.key_id, KeyForms::Any)?;
+        key.into_usable_with(named.algorithm)?;
+    }
+    Ok(())
 }
 
 /// Authorizes and loads the source key and the destination key.

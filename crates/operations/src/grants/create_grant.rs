@@ -39,18 +39,7 @@ pub(crate) async fn create_grant(
     grant_tokens(&request.grant_tokens)?;
     let operations = operations(&request.operations)?;
     let limits = constraint_of(request.constraints.as_ref())?;
-    let name = request.name.clone().unwrap_or_default();
-    text_within(
-        "name",
-        &name,
-        usize::from(request.name.is_some()),
-        GRANT_NAME_CHARS_MAX,
-    )?;
-    let is_of_name = |character: char| character.is_ascii_alphanumeric() || ":/_-".contains(character);
-    if !name.chars().all(is_of_name) {
-        let limit = "Member must satisfy regular expression pattern: ^[a-zA-Z0-9:/_-]+$";
-        return Err(constraint("name", &name, limit).into());
-    }
+    let name = grant_name(&request)?;
     let id = GrantId(service.keyring.random_bytes());
     let now = service.clock.now();
     // Set this key here as well, because no grant can be built to supply it if the grantee does not
@@ -99,6 +88,24 @@ pub(crate) async fn create_grant(
         grant_token: token_of(&service.markers()?, &changed.allowed.name(), &id),
         grant_id: id.to_string(),
     })
+}
+
+/// Validates the grant's name, which is empty if the request has none.
+fn grant_name(request: &v1::CreateGrantRequest) -> Result<String, OperationError> {
+    let name = request.name.clone().unwrap_or_default();
+    text_within(
+        "name",
+        &name,
+        usize::from(request.name.is_some()),
+        GRANT_NAME_CHARS_MAX,
+    )?;
+
+    let is_of_name = |character: char| character.is_ascii_alphanumeric() || ":/_-".contains(character);
+    if !name.chars().all(is_of_name) {
+        let limit = "Member must satisfy regular expression pattern: ^[a-zA-Z0-9:/_-]+$";
+        return Err(constraint("name", &name, limit).into());
+    }
+    Ok(name)
 }
 
 fn operations(texts: &[String]) -> Result<BTreeSet<GrantOperation>, KmsError> {

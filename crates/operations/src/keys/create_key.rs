@@ -190,24 +190,7 @@ fn authorize_creation(
 }
 
 fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOptions, OperationError> {
-    if request.key_spec.is_some() && request.customer_master_key_spec.is_some() {
-        let text = "You cannot specify KeySpec and CustomerMasterKeySpec in the same request.";
-        return Err(KmsError::Validation(text.into()).into());
-    }
-    let spec_text = request
-        .key_spec
-        .as_ref()
-        .or(request.customer_master_key_spec.as_ref());
-    let spec = match spec_text.map(String::as_str) {
-        None => KeySpec::SymmetricDefault,
-        Some("SM2") => {
-            return Err(KmsError::UnsupportedOperation(
-                "KeySpec SM2 is not supported in this region.".into(),
-            )
-            .into());
-        }
-        Some(text) => one_of("keySpec", text, KeySpec::ALL, KeySpec::as_str)?,
-    };
+    let spec = key_spec(request)?;
     let usage = match &request.key_usage {
         Some(text) => one_of("keyUsage", text, KeyUsage::ALL, KeyUsage::as_str)?,
         None => spec.default_usage().ok_or_else(|| {
@@ -238,6 +221,30 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
         tags: tags_from_list(&tags(request.tags.clone())?)?,
         multi_region: request.multi_region.unwrap_or(false),
     })
+}
+
+/// Reads `KeySpec`, or the deprecated `CustomerMasterKeySpec`.
+fn key_spec(request: &v1::CreateKeyRequest) -> Result<KeySpec, OperationError> {
+    if request.key_spec.is_some() && request.customer_master_key_spec.is_some() {
+        let text = "You cannot specify KeySpec and CustomerMasterKeySpec in the same request.";
+        return Err(KmsError::Validation(text.into()).into());
+    }
+
+    let spec_text = request
+        .key_spec
+        .as_ref()
+        .or(request.customer_master_key_spec.as_ref());
+    let spec = match spec_text.map(String::as_str) {
+        None => KeySpec::SymmetricDefault,
+        Some("SM2") => {
+            return Err(KmsError::UnsupportedOperation(
+                "KeySpec SM2 is not supported in this region.".into(),
+            )
+            .into());
+        }
+        Some(text) => one_of("keySpec", text, KeySpec::ALL, KeySpec::as_str)?,
+    };
+    Ok(spec)
 }
 
 /// Checks that the origin is supported for this spec.

@@ -14,10 +14,12 @@ use kms_domain::{Command, KmsError, Operation, Reply, State};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
 use kms_service::authorization::AuthorizedKey;
+use kms_service::change::AppliedChange;
 use kms_service::metadata::replica_metadata;
 use kms_service::policies::{SubmittedPolicy, stored_or_default};
 use kms_service::validation::{KeyForms, region_name, tags, text_within};
 use kms_service::{Call, Service};
+use std::sync::Arc;
 
 /// Creates a replica of a multi-Region primary key in another region. As in AWS, the response shows the
 /// state Creating, although the replica normally exists by then. Without a council, the call does not
@@ -83,33 +85,9 @@ pub(crate) async fn replicate_key(
             |key| Ok(key.to_change(replicate(key)?)),
         )
         .await?;
-    let (arn, name) = (changed.allowed.arn(), changed.allowed.name());
-    let confirmation = |state: &State| match &changed.reply {
-        Reply::SharedChanged(stamp) => state.confirmation_of_replica(&name, stamp, &region),
-        _ => Confirmation::Safe,
-    };
-    // Stop waiting if the region has rejected the replica. The rejection is reported below.
-    let confirmed_or_rejected = |state: &State| match rejection(state, &name, &region) {
-        Some(_) => Confirmation::Safe,
-        None => confirmation(state),
-    };
-    service.await_confirmation(call, confirmed_or_rejected).await?;
-    let state = service
-        .await_region(call, &region, |state| is_known(state, &name, &region))
-        .await;
-    let not_accepted = |reason| format!("{arn}: {region} has not accepted the replica: {reason}");
-    match rejection(&state, &name, &region) {
-        Some(reason) if reason.is_replica_rejected() => {
-            Err(KmsError::UnsupportedOperation(not_accepted(reason.as_str())))
-        }
-        reason if confirmation(&state) != Confirmation::Safe => Err(KmsError::DependencyTimeout(
-            not_accepted(reason.map_or("no confirmation yet; try again", StoredReason::as_str)),
-        )),
-        _ if is_abandoned(&state, &name, &region) => Err(KmsError::UnsupportedOperation(format!(
-            "{arn}: the replica in {region} was rejected by that region or has been abandoned"
-        ))),
-        _ => Ok(()),
-    }?;
+    let state = await_replica(service, call, &changed, &region).await?;
+
+    let arn = changed.allowed.arn();
     Ok(v1::ReplicateKeyResponse {
         replica_key_metadata: Some(replica_metadata(
             changed.key(),
@@ -121,6 +99,51 @@ pub(crate) async fn replicate_key(
         replica_policy: display_policy(&state, &stored_text(&changed.allowed)?, arn.account),
         replica_tags: request.tags,
     })
+}
+
+/// Waits for the response of `region` to the new replica, and returns the state after the wait.
+///
+/// # Errors
+/// If the replica is rejected or abandoned, or lacks a confirmation that it needs.
+async fn await_replica(
+    service: &Service,
+    call: &Call,
+    changed: &AppliedChange<AuthorizedKey>,
+    region: &RegionName,
+) -> Result<Arc<State>, OperationError> {
+    let (arn, name) = (changed.allowed.arn(), changed.allowed.name());
+    let confirmation = |state: &State| match &changed.reply {
+        Reply::SharedChanged(stamp) => state.confirmation_of_replica(&name, stamp, region),
+        _ => Confirmation::Safe,
+    };
+
+    // Stop waiting if the region has rejected the replica. The rejection is reported below.
+    let confirmed_or_rejected = |state: &State| match rejection(state, &name, region) {
+        Some(_) => Confirmation::Safe,
+        None => confirmation(state),
+    };
+    service.await_confirmation(call, confirmed_or_rejected).await?;
+    let state = service
+        .await_region(call, region, |state| is_known(state, &name, region))
+        .await;
+
+    let not_accepted = |reason| format!("{arn}: {region} has not accepted the replica: {reason}");
+    let reason = rejection(&state, &name, region);
+    if let Some(reason) = reason
+        && reason.is_replica_rejected()
+    {
+        return Err(KmsError::UnsupportedOperation(not_accepted(reason.as_str())).into());
+    }
+    if confirmation(&state) != Confirmation::Safe {
+        let reason = reason.map_or("no confirmation yet; try again", StoredReason::as_str);
+        return Err(KmsError::DependencyTimeout(not_accepted(reason)).into());
+    }
+    if is_abandoned(&state, &name, region) {
+        let text =
+            format!("{arn}: the replica in {region} was rejected by that region or has been abandoned");
+        return Err(KmsError::UnsupportedOperation(text).into());
+    }
+    Ok(state)
 }
 
 /// Rejects a custom policy unless the replica region enforces key policies. An older version would allow
