@@ -30,8 +30,8 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let new_key = NewAccessKey::new(&iam.service.keyring);
     let decide = |found: &AuthorizedTarget| {
         let user = found.row.as_ref().ok_or_else(|| no_such_entity(target))?;
-        if found.allowed.state().access_keys_of_user(user.id).count() as u64 >= ACCESS_KEYS_PER_PRINCIPAL_MAX
-        {
+        let key_count = found.allowed.state().access_keys_of_user(user.id).count() as u64;
+        if key_count >= ACCESS_KEYS_PER_PRINCIPAL_MAX {
             let text = format!("Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_PER_PRINCIPAL_MAX}");
             return Err(KmsError::LimitExceeded(text).into());
         }
@@ -95,12 +95,16 @@ pub(crate) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
 
 /// As in AWS, a key that is unknown, deleted or in another account is AccessDenied.
 pub(crate) async fn last_used(iam: &Iam) -> Result<ResponseValue, OperationError> {
-    let (account, id) = (iam.account(), iam.key_id()?);
+    let account = iam.account();
+    let id = iam.key_id()?;
     let read = |authorizer: &Authorizer<'_, IamOperation>| {
         let owner = |state: &State| {
             let key = state.access_key(&id)?;
             let is_own = key.principal.account() == account && key.status != AccessKeyStatus::Deleted;
-            state.iam_resource(&key.user?).filter(|_| is_own).cloned()
+            if !is_own {
+                return None;
+            }
+            state.iam_resource(&key.user?).cloned()
         };
         let arn = |state: &State| owner(state).map_or_else(|| "*".to_owned(), |user| user.arn());
         let allowed = authorizer.iam(account, arn)?;
@@ -137,15 +141,17 @@ impl Iam {
         &self,
         command: impl Fn(AccessKeyId) -> Command,
     ) -> Result<ResponseValue, OperationError> {
-        let (target, id) = (self.user_or_caller()?, self.key_id()?);
+        let target = self.user_or_caller()?;
+        let id = self.key_id()?;
         let decide = |found: &AuthorizedTarget| {
             let user = found.row.as_ref().ok_or_else(|| no_such_entity(target))?;
             let key = found.allowed.state().access_key(&id);
             let is_theirs =
                 key.is_some_and(|key| key.user == Some(user.id) && key.status != AccessKeyStatus::Deleted);
-            match is_theirs {
-                true => Ok(AuthorizedChange::new(&found.allowed, command(id))),
-                false => Err(no_key(&id)),
+            if is_theirs {
+                Ok(AuthorizedChange::new(&found.allowed, command(id)))
+            } else {
+                Err(no_key(&id))
             }
         };
         let find = |authorizer: &Authorizer<'_, IamOperation>| self.authorize_target(authorizer, target);

@@ -58,10 +58,16 @@ pub(crate) async fn detach(iam: &Iam, kind: IamKind) -> Result<ResponseValue, Op
     let arn = iam.form.required("PolicyArn")?;
     iam.edit(iam.target(kind)?, |state, row| {
         let policy = policy_with_arn(state, row.account, arn);
-        match policy.is_some_and(|policy| row.attached_policies.remove(&policy)) {
-            true => Ok(()),
-            false if !is_policy_arn(arn) => Err(no_policy(arn)),
-            false => Err(KmsError::NotFound(format!("Policy {arn} was not found.")).into()),
+        let was_attached = match policy {
+            Some(policy) => row.attached_policies.remove(&policy),
+            None => false,
+        };
+        if was_attached {
+            Ok(())
+        } else if is_policy_arn(arn) {
+            Err(KmsError::NotFound(format!("Policy {arn} was not found.")).into())
+        } else {
+            Err(no_policy(arn))
         }
     })
     .await?;

@@ -44,7 +44,9 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
         let state = allowed.state();
         let position = iam.position()?;
         let is_requested = |number: usize| requested.is_empty() || requested.contains(&KINDS[number].0);
-        let own = (OWN_KINDS.into_iter().enumerate())
+        let own = OWN_KINDS
+            .into_iter()
+            .enumerate()
             .filter(|(number, _)| is_requested(*number))
             .flat_map(|(number, kind)| {
                 let rows = position.resources_in(number, state, (account, kind));
@@ -52,7 +54,8 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
             });
         let is_used = |id| state.iam_referring_to(id, account, None).next().is_some();
         let number = OWN_KINDS.len();
-        let built_in = (BUILT_IN_POLICIES.iter())
+        let built_in = BUILT_IN_POLICIES
+            .iter()
             .filter(|policy| is_requested(number) && policy.id().is_some_and(is_used))
             .sorted_by_key(|policy| policy.name)
             .map(|policy| (format!("{number} {}", policy.name), number, Row::BuiltIn(policy)));
@@ -68,8 +71,9 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
             ("Policies", vec![]),
         ];
         for (name, entry) in entries {
-            let list = lists.iter_mut().find(|(list, _)| *list == name);
-            list.into_iter().for_each(|(_, list)| list.push(entry.clone()));
+            if let Some((_, list)) = lists.iter_mut().find(|(list, _)| *list == name) {
+                list.push(entry);
+            }
         }
         let answer = lists
             .into_iter()

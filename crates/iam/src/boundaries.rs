@@ -36,7 +36,8 @@ pub(crate) async fn delete(iam: &Iam, kind: IamKind) -> Result<ResponseValue, Op
     iam.edit(iam.target(kind)?, |_, row| match row.boundary.take() {
         Some(_) => Ok(()),
         None => {
-            let (kind, name) = (kind.as_str(), &row.name);
+            let kind = kind.as_str();
+            let name = &row.name;
             let text = format!("The permissions boundary of {kind} {name} cannot be found.");
             Err(KmsError::NotFound(text).into())
         }

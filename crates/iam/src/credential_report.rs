@@ -61,7 +61,9 @@ fn user_line(iam: &Iam, state: &State, user: &IamResource) -> String {
         Some(key) => key_columns(iam, key),
         None => NO_ACCESS_KEY.to_owned(),
     });
-    let (name, arn, created) = (quoted(&user.name), quoted(&user.arn()), time(user.creation_date));
+    let name = quoted(&user.name);
+    let arn = quoted(&user.arn());
+    let created = time(user.creation_date);
     format!("{name},{arn},{created},{NO_PASSWORD},{first},{second},{NO_CERTIFICATES}")
 }
 
@@ -83,8 +85,9 @@ fn time(time: Timestamp) -> String {
 
 /// Quotes a CSV field as in RFC 4180. Names may contain commas, and paths may also contain quotes.
 fn quoted(text: &str) -> String {
-    match text.contains([',', '"']) {
-        true => format!("\"{}\"", text.replace('"', "\"\"")),
-        false => text.to_owned(),
+    if text.contains([',', '"']) {
+        format!("\"{}\"", text.replace('"', "\"\""))
+    } else {
+        text.to_owned()
     }
 }

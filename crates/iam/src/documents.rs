@@ -58,12 +58,12 @@ impl Iam {
 }
 
 pub(crate) fn check_length(chars: usize, chars_max: usize) -> Result<(), OperationError> {
-    match chars > chars_max {
-        true => {
-            Err(KmsError::LimitExceeded(format!("Cannot exceed quota for PolicySize: {chars_max}")).into())
-        }
-        false => Ok(()),
+    if chars > chars_max {
+        return Err(
+            KmsError::LimitExceeded(format!("Cannot exceed quota for PolicySize: {chars_max}")).into(),
+        );
     }
+    Ok(())
 }
 
 /// Renders a stored trust policy, with unique ids converted back to ARNs.

@@ -104,8 +104,11 @@ impl Iam {
         let arn = self.form.required("OpenIDConnectProviderArn")?;
         let start = format!("arn:aws:iam::{}:oidc-provider/", self.account());
         let name = arn.strip_prefix(&start).ok_or_else(|| no_provider(arn))?;
-        let (kind, path) = (IamKind::Provider, "/");
-        Ok(Target { kind, name, path })
+        Ok(Target {
+            kind: IamKind::Provider,
+            name,
+            path: "/",
+        })
     }
 
     /// Authorizes the call for `target`, whether or not that resource exists, and looks it up.
@@ -185,7 +188,8 @@ impl Iam {
         });
         let path = self.form.get("NewPath");
         (name.is_some() || path.is_some()).then(|| {
-            let (kind, path) = (row.kind().as_str(), path.unwrap_or(&row.path));
+            let kind = row.kind().as_str();
+            let path = path.unwrap_or(&row.path);
             let name = name.unwrap_or(&row.name);
             format!("arn:aws:iam::{}:{kind}{path}{name}", row.account)
         })
@@ -334,9 +338,10 @@ pub(crate) fn no_policy(arn: &str) -> OperationError {
         return KmsError::NotFound(format!("Policy {arn:.256} does not exist or is not attachable.")).into();
     }
     let text = format!("ARN {arn:.256} is not valid.");
-    match arn.starts_with("arn:") {
-        true => invalid_input(text),
-        false => KmsError::Validation(text).into(),
+    if arn.starts_with("arn:") {
+        invalid_input(text)
+    } else {
+        KmsError::Validation(text).into()
     }
 }
 

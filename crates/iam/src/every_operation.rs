@@ -143,10 +143,8 @@ impl Account<'_> {
             }),
             user: Some(id(IamKind::User)),
         };
-        let (group, role) = (
-            row(IamKind::Group, self.of_group),
-            row(IamKind::Role, self.of_role),
-        );
+        let group = row(IamKind::Group, self.of_group);
+        let role = row(IamKind::Role, self.of_role);
         let provider = row(IamKind::Provider, &[]);
         let rows =
             [user, group, role, boundary, provider, requested].map(|row| Row::IamResource(Arc::new(row)));
@@ -236,7 +234,8 @@ impl Account<'_> {
 fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
     for (action, name, needs) in actions() {
         let own = [statement("Allow", &name)];
-        let (other, all) = ([statement("Allow", "iam:Other")], [statement("Allow", "*")]);
+        let other = [statement("Allow", "iam:Other")];
+        let all = [statement("Allow", "*")];
         let denied = [all[0].clone(), statement("Deny", &name)];
         let nobody = Account::default;
         let user = |of_user| Account { of_user, ..nobody() };

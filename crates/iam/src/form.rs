@@ -192,11 +192,12 @@ impl Form {
             let many: Vec<String> = self.list(name).into_iter().map(str::to_owned).collect();
             // Read the parameter exactly as the operation does. A request could carry both a scalar and a
             // list of this name, with different values.
-            let is_list = LISTS.contains(&name);
-            match self.get(name).filter(|_| !is_list) {
-                Some(value) => parameters.add(key, Parameter::One(value.to_owned().into())),
-                None if is_list && !many.is_empty() => parameters.add(key, Parameter::Many(many)),
-                None => {}
+            if LISTS.contains(&name) {
+                if !many.is_empty() {
+                    parameters.add(key, Parameter::Many(many));
+                }
+            } else if let Some(value) = self.get(name) {
+                parameters.add(key, Parameter::One(value.to_owned().into()));
             }
         }
         parameters
@@ -296,9 +297,10 @@ impl Form {
     pub(crate) fn tags(&self) -> Result<Tags, OperationError> {
         let tags = self.case_sensitive_tags()?;
         let keys: BTreeSet<String> = tags.keys().map(|key| key.to_lowercase()).collect();
-        match keys.len() == tags.len() {
-            true => Ok(tags),
-            false => Err(invalid_input(REPEATED_TAG)),
+        if keys.len() == tags.len() {
+            Ok(tags)
+        } else {
+            Err(invalid_input(REPEATED_TAG))
         }
     }
 
@@ -346,19 +348,21 @@ pub(crate) fn violation(member: &str, constraint: &str) -> OperationError {
 }
 
 fn check_max_length(member: &str, length: usize, max: usize) -> Result<(), OperationError> {
-    match length > max {
-        true => Err(violation(
+    if length > max {
+        Err(violation(
             member,
             &format!("have length less than or equal to {max}"),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
 fn check_tag_key(member: &str, key: &str) -> Result<(), OperationError> {
-    match key.is_empty() {
-        true => Err(violation(member, "have length greater than or equal to 1")),
-        false => check_tag_text(member, key, TAG_KEY_CHARS_MAX),
+    if key.is_empty() {
+        Err(violation(member, "have length greater than or equal to 1"))
+    } else {
+        check_tag_text(member, key, TAG_KEY_CHARS_MAX)
     }
 }
 
@@ -366,12 +370,13 @@ fn check_tag_key(member: &str, key: &str) -> Result<(), OperationError> {
 fn check_tag_text(member: &str, text: &str, chars_max: usize) -> Result<(), OperationError> {
     check_max_length(member, text.chars().count(), chars_max)?;
     let is_allowed = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || " _.:/=+-@".contains(c);
-    match text.chars().all(is_allowed) {
-        true => Ok(()),
-        false => Err(violation(
+    if text.chars().all(is_allowed) {
+        Ok(())
+    } else {
+        Err(violation(
             member,
             r"satisfy regular expression pattern: [\p{L}\p{Z}\p{N}_.:/=+\-@]+",
-        )),
+        ))
     }
 }
 

@@ -43,12 +43,14 @@ pub(crate) async fn update(iam: &Iam) -> Result<ResponseValue, OperationError> {
 /// Adds a user to a group, or removes it. The call is authorized for the group, but the membership is stored
 /// in the user's row.
 pub(crate) async fn set_member(iam: &Iam, is_member: bool) -> Result<ResponseValue, OperationError> {
-    let (group, user) = (iam.target(IamKind::Group)?, iam.target(IamKind::User)?);
+    let group = iam.target(IamKind::Group)?;
+    let user = iam.target(IamKind::User)?;
     iam.change_other(group, user, |group, row| {
-        match is_member {
-            true => row.groups.insert(group.id),
-            false => row.groups.remove(&group.id),
-        };
+        if is_member {
+            row.groups.insert(group.id);
+        } else {
+            row.groups.remove(&group.id);
+        }
     })
     .await?;
     Ok(ResponseValue::none())

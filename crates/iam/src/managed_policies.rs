@@ -69,7 +69,8 @@ fn with_usage_counts(
             .filter(|row| usage.is_of(row, id))
             .count()
     };
-    let (attached, bounding) = (count(Usage::Attached), count(Usage::Boundary));
+    let attached = count(Usage::Attached);
+    let bounding = count(Usage::Boundary);
     answer
         .with("AttachmentCount", attached)
         .with("PermissionsBoundaryUsageCount", bounding)
@@ -193,7 +194,8 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
 
 /// Lists customer managed and AWS managed policies, or only one kind if `Scope` selects it.
 pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
-    let (account, usage) = (iam.account(), Usage::requested(&iam.form)?);
+    let account = iam.account();
+    let usage = Usage::requested(&iam.form)?;
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
     let prefix = iam.form.path_prefix()?;
     let only_attached = iam.form.flag("OnlyAttached")?;
@@ -207,11 +209,13 @@ pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
                     .iam_referring_to(id, account, None)
                     .any(|row| usage.is_of(row, id))
         };
-        let own = (state.iam_from(account, IamKind::Policy, iam.position()?.head()))
+        let own = state
+            .iam_from(account, IamKind::Policy, iam.position()?.head())
             .take_while(|_| scope != Some("AWS"))
             .filter(|row| row.path.starts_with(prefix) && is_wanted(row.id))
             .map(|row| (sort_key(&row), Either::Left(row)));
-        let built_in = (BUILT_IN_POLICIES.iter())
+        let built_in = BUILT_IN_POLICIES
+            .iter()
             .filter(|policy| scope != Some("Local") && state.has_level(policy.level))
             .filter(|policy| policy.path.starts_with(prefix) && policy.id().is_some_and(is_wanted))
             .map(|policy| {
@@ -346,8 +350,10 @@ pub(crate) async fn delete_version(iam: &Iam) -> Result<ResponseValue, Operation
 
 /// Lists the users, groups and roles that use a policy.
 pub(crate) async fn list_entities(iam: &Iam) -> Result<ResponseValue, OperationError> {
-    let (account, arn) = (iam.account(), iam.form.required("PolicyArn")?);
-    let (usage, prefix) = (Usage::requested(&iam.form)?, iam.form.path_prefix()?);
+    let account = iam.account();
+    let arn = iam.form.required("PolicyArn")?;
+    let usage = Usage::requested(&iam.form)?;
+    let prefix = iam.form.path_prefix()?;
     let requested = iam.form.one_of(
         "EntityFilter",
         &["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"],

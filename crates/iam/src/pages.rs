@@ -118,9 +118,11 @@ impl Iam {
         sort_key_of: impl Fn(&R) -> String,
         entry: impl Fn(R) -> E,
     ) -> Result<(Vec<E>, Option<String>), OperationError> {
-        let (name, account) = (self.call.action.name, self.account());
+        let name = self.call.action.name;
+        let account = self.account();
         let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
-        let (Position(after), markers) = (self.position()?, self.service.markers()?);
+        let Position(after) = self.position()?;
+        let markers = self.service.markers()?;
         let mut rows = rows.filter(|row| sort_key_of(row) > after).peekable();
         let mut last = None;
         let mut entries = Vec::new();
@@ -130,8 +132,10 @@ impl Iam {
             last = Some(sort_key_of(&row));
             entries.push(entry(row));
         }
-        let marker = last.filter(|_| rows.peek().is_some());
-        let marker = marker.map(|sort_key| markers.sign(name, account, &sort_key));
+        let marker = match last {
+            Some(sort_key) if rows.peek().is_some() => Some(markers.sign(name, account, &sort_key)),
+            _ => None,
+        };
         Ok((entries, marker))
     }
 

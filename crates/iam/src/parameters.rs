@@ -23,9 +23,10 @@ pub(crate) fn check(operation: &str, form: &Form) -> Result<(), KmsError> {
     let Some(name) = form.parameters().keys().find(|name| !is_supported(name)) else {
         return Ok(());
     };
-    let supported = match supported.is_empty() {
-        true => "no parameters".to_owned(),
-        false => supported.join(", "),
+    let supported = if supported.is_empty() {
+        "no parameters".to_owned()
+    } else {
+        supported.join(", ")
     };
     Err(KmsError::Validation(format!(
         "{operation} does not support the parameter {name:.64}. It takes {supported}."

@@ -52,12 +52,15 @@ pub(crate) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationE
         let state = allowed.state();
         let checker = PolicyChecker::new(state, &iam.call.context, IamOperation::ALL);
         let position = iam.position()?;
-        let rows = (HOLDER_KINDS.into_iter().enumerate())
+        let rows = HOLDER_KINDS
+            .into_iter()
+            .enumerate()
             .flat_map(|(section, kind)| position.resources_in(section, state, (account, kind)))
             .map(|(sort_key, row)| (sort_key, Holder::Iam(row)));
         let after = position.within("key").and_then(|start| start.head().parse().ok());
-        let keys =
-            (state.keys_of(account, after)).map(|key| (format!("key {}", key.name.key_id), Holder::Key(key)));
+        let keys = state
+            .keys_of(account, after)
+            .map(|key| (format!("key {}", key.name.key_id), Holder::Key(key)));
         let (findings, marker) = iam.paginate(
             rows.chain(keys),
             |(sort_key, _)| sort_key.clone(),

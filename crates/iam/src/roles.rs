@@ -30,9 +30,10 @@ pub(crate) fn render(state: &State, role: &IamResource, is_listed: bool) -> Resp
         )
         .with("MaxSessionDuration", role.session_seconds_max as usize)
         .with_some("PermissionsBoundary", render_boundary(state, role));
-    match is_listed || role.tags.is_empty() {
-        true => answer,
-        false => answer.with("Tags", render_tags(role)),
+    if is_listed || role.tags.is_empty() {
+        answer
+    } else {
+        answer.with("Tags", render_tags(role))
     }
 }
 

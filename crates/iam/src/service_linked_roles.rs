@@ -91,10 +91,8 @@ impl Iam {
 
 pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let principal = iam.form.required("AWSServiceName")?;
-    let (name, path) = (
-        iam.linked_role_name(principal)?,
-        format!("{PATH_PREFIX}{principal}/"),
-    );
+    let name = iam.linked_role_name(principal)?;
+    let path = format!("{PATH_PREFIX}{principal}/");
     let target = Target {
         kind: IamKind::Role,
         name: &name,
@@ -136,18 +134,20 @@ pub(crate) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
         Ok(())
     });
     let deleted = deleted.await?;
-    let role = match deleted.is_repeated {
-        true => deleted
+    let role = if deleted.is_repeated {
+        deleted
             .state()
-            .deleted_iam_named(iam.account(), target.kind, target.name),
-        false => deleted.allowed.row.as_ref(),
+            .deleted_iam_named(iam.account(), target.kind, target.name)
+    } else {
+        deleted.allowed.row.as_ref()
     };
     let role = role.ok_or_else(|| iam.not_found(target))?;
     Ok(ResponseValue::one("DeletionTaskId", task_id(role)))
 }
 
 pub(crate) async fn deletion_status(iam: &Iam) -> Result<ResponseValue, OperationError> {
-    let (account, task) = (iam.account(), iam.form.required("DeletionTaskId")?);
+    let account = iam.account();
+    let task = iam.form.required("DeletionTaskId")?;
     let (role, id) = task
         .trim_start_matches("task")
         .rsplit_once('/')
@@ -155,12 +155,11 @@ pub(crate) async fn deletion_status(iam: &Iam) -> Result<ResponseValue, Operatio
     let status = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:role{role}"))?;
         let row = id.parse().ok().and_then(|id| allowed.state().iam_resource(&id));
-        match row.is_some_and(|row| row.deleted && row.account == account && task_id(row) == task) {
-            true => Ok(ResponseValue::one("Status", "SUCCEEDED")),
-            false => {
-                Err(KmsError::NotFound(format!("The deletion task {task:.256} cannot be found.")).into())
-            }
+        let is_deleted = row.is_some_and(|row| row.deleted && row.account == account && task_id(row) == task);
+        if !is_deleted {
+            return Err(KmsError::NotFound(format!("The deletion task {task:.256} cannot be found.")).into());
         }
+        Ok(ResponseValue::one("Status", "SUCCEEDED"))
     };
     iam.service.read(&iam.call, status).await
 }

@@ -152,7 +152,8 @@ impl Iam {
             &IamResource,
         ) -> Result<ResponseValue, OperationError>,
     ) -> Result<ResponseValue, OperationError> {
-        let (account, arn) = (self.account(), self.form.required("PolicySourceArn")?);
+        let account = self.account();
+        let arn = self.form.required("PolicySourceArn")?;
         let source = policy_source(arn)?;
         let read = |authorizer: &Authorizer<'_, IamOperation>| {
             let allowed = authorizer.iam(account, |_| arn.to_owned())?;
@@ -202,7 +203,8 @@ pub(crate) async fn context_keys_for_principal(iam: &Iam) -> Result<ResponseValu
 }
 
 pub(crate) async fn context_keys_for_custom(iam: &Iam) -> Result<ResponseValue, OperationError> {
-    let (given, account) = (iam.documents("PolicyInputList")?, iam.account());
+    let given = iam.documents("PolicyInputList")?;
+    let account = iam.account();
     let read = |authorizer: &Authorizer<'_, IamOperation>| {
         authorizer.iam(account, |_| "*".to_owned())?;
         Ok(render_context_keys(&given, BTreeSet::new()))
@@ -217,7 +219,8 @@ fn render_context_keys<'k>(given: &'k [Document], mut keys: BTreeSet<&'k str>) -
 }
 
 pub(crate) async fn simulate_custom(iam: &Iam) -> Result<ResponseValue, OperationError> {
-    let (simulation, account) = (iam.simulation()?, iam.account());
+    let simulation = iam.simulation()?;
+    let account = iam.account();
     let read = |authorizer: &Authorizer<'_, IamOperation>| {
         authorizer.iam(account, |_| "*".to_owned())?;
         evaluate_all(iam, &simulation, &PrincipalPolicies::none(account), None)

@@ -155,7 +155,8 @@ fn action_named(name: &str) -> Result<Action, OperationError> {
 
 /// Splits `ContextEntries` into condition keys and the encryption context.
 fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
-    let (mut parameters, mut pairs) = (Parameters::default(), BTreeMap::new());
+    let mut parameters = Parameters::default();
+    let mut pairs = BTreeMap::new();
     for entry in iam.form.structures("ContextEntries") {
         let name = entry.get("ContextKeyName").unwrap_or_default();
         let values: Vec<String> = entry

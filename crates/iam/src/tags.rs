@@ -23,17 +23,19 @@ pub(crate) const fn has_case_sensitive_tags(kind: IamKind) -> bool {
 }
 
 fn is_same_key(kind: IamKind, one: &str, other: &str) -> bool {
-    match has_case_sensitive_tags(kind) {
-        true => one == other,
-        false => one.to_lowercase() == other.to_lowercase(),
+    if has_case_sensitive_tags(kind) {
+        one == other
+    } else {
+        one.to_lowercase() == other.to_lowercase()
     }
 }
 
 pub(crate) async fn tag(iam: &Iam, kind: IamKind) -> Result<ResponseValue, OperationError> {
     let target = iam.target(kind)?;
-    let tags = match has_case_sensitive_tags(kind) {
-        true => iam.form.case_sensitive_tags()?,
-        false => iam.form.tags()?,
+    let tags = if has_case_sensitive_tags(kind) {
+        iam.form.case_sensitive_tags()?
+    } else {
+        iam.form.tags()?
     };
     iam.put(target, &tags, |_, row| {
         let mut row = row.ok_or_else(|| iam.not_found(target))?.clone();

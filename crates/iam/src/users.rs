@@ -19,9 +19,10 @@ pub(crate) fn render(state: &State, user: &IamResource, with_tags: bool) -> Resp
         .with("Arn", user.arn())
         .with("CreateDate", user.creation_date)
         .with_some("PermissionsBoundary", render_boundary(state, user));
-    match with_tags && !user.tags.is_empty() {
-        true => answer.with("Tags", render_tags(user)),
-        false => answer,
+    if with_tags && !user.tags.is_empty() {
+        answer.with("Tags", render_tags(user))
+    } else {
+        answer
     }
 }
 
@@ -89,8 +90,11 @@ impl Iam {
             }
             (None, _) => arn.rsplit('/').next().unwrap_or(arn),
         };
-        let (kind, path) = (IamKind::User, "/");
-        Ok(Target { kind, name, path })
+        Ok(Target {
+            kind: IamKind::User,
+            name,
+            path: "/",
+        })
     }
 }
 

@@ -109,7 +109,8 @@ impl WebIdentities {
             let keys = read_keys(&stored)?;
             match token.claims_signed_by(&keys) {
                 Ok(claims) => return Ok(claims),
-                Err(error) => bad_signature = Some(error).filter(|_| token.names_key_in(&keys)),
+                Err(error) if token.names_key_in(&keys) => bad_signature = Some(error),
+                Err(_) => {}
             }
         }
         let lock = self.fetch_locks.wait(provider.id, Instant::now()).await;
@@ -129,7 +130,9 @@ impl WebIdentities {
         if age_ms >= FRESH_MS
             && let Some(lock) = self.fetch_locks.try_lock_if_due(provider.id, Instant::now())
         {
-            let (this, id, address) = (self.clone(), provider.id, provider.name.clone());
+            let this = self.clone();
+            let id = provider.id;
+            let address = provider.name.clone();
             let refresh = tokio::spawn(async move { this.fetch_keys(lock, id, &address).await });
             if let Ok(Ok(Ok(fetched))) = tokio::time::timeout(REFRESH_WAIT, refresh).await {
                 return Some(fetched);

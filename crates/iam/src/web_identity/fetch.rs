@@ -88,17 +88,18 @@ impl Fetcher {
     /// Sends a GET request to `url` and returns the response body.
     async fn get(&self, url: &str, deadline: Instant) -> Result<Bytes, String> {
         let uri: Uri = url.parse().map_err(|_| format!("{url:?} is not a valid URL"))?;
-        let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
-        let authority = authority.ok_or_else(|| format!("{url:?} does not begin with https://"))?;
-        let tls = self
-            .tls
-            .as_ref()
-            .filter(|_| self.hosts.iter().any(|host| is_same_server(host, authority)));
-        let tls = tls.ok_or_else(|| {
-            format!(
-                "this node may not contact {authority}; add it to web_identity.hosts in the configuration"
-            )
-        })?;
+        let (Some("https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
+            return Err(format!("{url:?} does not begin with https://"));
+        };
+        let is_listed = || self.hosts.iter().any(|host| is_same_server(host, authority));
+        let tls = match &self.tls {
+            Some(tls) if is_listed() => tls,
+            _ => {
+                return Err(format!(
+                    "this node may not contact {authority}; add it to web_identity.hosts in the configuration"
+                ));
+            }
+        };
         let endpoint = Endpoint::from_url(&uri, || Ok(tls.clone())).map_err(|error| error.to_string())?;
         let client = Client::new(endpoint.with_address_guard(is_allowed_address));
         let request = Request::get(uri.clone())

@@ -101,11 +101,12 @@ impl UnverifiedToken {
             Ok(algorithm) => self.verify(key, algorithm).is_some(),
             Err(_) => self.verify_es512(key).is_some(),
         };
-        match keys.keys.iter().filter(|key| self.names(key)).any(has_signed) {
-            true => Ok(&self.claims),
-            false => Err(TokenError::invalid(
+        if keys.keys.iter().filter(|key| self.names(key)).any(has_signed) {
+            Ok(&self.claims)
+        } else {
+            Err(TokenError::invalid(
                 "The token's signature does not match the provider's key",
-            )),
+            ))
         }
     }
 
@@ -150,7 +151,9 @@ impl UnverifiedToken {
 fn decode_parts(token: &str) -> Option<(Header, Map<String, Value>)> {
     let mut parts = token.split('.');
     let mut next = || URL_SAFE_NO_PAD.decode(parts.next()?).ok();
-    let (header, claims, _signature) = (next()?, next()?, next()?);
+    let header = next()?;
+    let claims = next()?;
+    let _signature = next()?;
     if parts.next().is_some() {
         return None;
     }

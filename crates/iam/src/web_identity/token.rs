@@ -35,7 +35,8 @@ pub(super) fn identity(
     let address = provider.name.to_lowercase();
     let mut known = condition_keys(claims, &address, trust_policy);
     // Conditions see the matching client id as `aud`, and the token's original audience as `oaud`.
-    if let Some(original) = known.insert(format!("{address}:aud"), Parameter::One(client_id.clone().into())) {
+    let original = known.insert(format!("{address}:aud"), Parameter::One(client_id.clone().into()));
+    if let Some(original) = original {
         known.insert(format!("{address}:oaud"), original);
     }
     Ok(WebIdentity {
