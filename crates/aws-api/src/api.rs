@@ -145,9 +145,10 @@ impl AwsApi {
             .await;
         let mut response = match outcome {
             Ok(Outcome::Local(body)) => {
-                let content_type = match sts::accepts_json(&parts) {
-                    true => sts::JSON,
-                    false => content_type(arrival.protocol),
+                let content_type = if sts::accepts_json(&parts) {
+                    sts::JSON
+                } else {
+                    content_type(arrival.protocol)
                 };
                 response(StatusCode::OK, content_type, request_id, parts.headers, body)
             }

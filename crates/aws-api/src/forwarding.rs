@@ -252,11 +252,12 @@ impl ForwardedRequestHandler for AwsApi {
                 .from
                 .and_then(|from| from.region.parse::<RegionName>().ok());
             // The forwarding region should have rejected such an operation, but it is not trusted to.
-            if has_plaintext(&headers)
-                && !sender
+            let accepts_plaintexts = || {
+                sender
                     .as_ref()
                     .is_some_and(|sender| self.accepts_plaintexts_from(sender))
-            {
+            };
+            if has_plaintext(&headers) && !accepts_plaintexts() {
                 return HandOnResponse {
                     status: u32::from(StatusCode::FORBIDDEN.as_u16()),
                     ..Default::default()
@@ -276,17 +277,11 @@ impl ForwardedRequestHandler for AwsApi {
             *request.headers_mut() = headers;
             let source = forwarded.source.parse();
             let source = source.unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
-            let (parts, body) = self
-                .respond(
-                    request,
-                    source,
-                    Some(ForwardedOrigin {
-                        is_secure: forwarded.secure,
-                    }),
-                )
-                .await
-                .response
-                .into_parts();
+            let origin = ForwardedOrigin {
+                is_secure: forwarded.secure,
+            };
+            let handled = self.respond(request, source, Some(origin)).await;
+            let (parts, body) = handled.response.into_parts();
             let headers = parts.headers.iter().map(|(name, value)| HttpHeader {
                 name: name.to_string(),
                 value: value.as_bytes().to_vec(),

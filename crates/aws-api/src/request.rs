@@ -26,11 +26,14 @@ pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> AwsService {
         media_type.trim_ascii().eq_ignore_ascii_case(FORM.as_bytes())
     });
     let has_action = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("Action=")));
-    match (is_form || has_action) && !headers.contains_key(&TARGET) {
-        true if scope_service(headers) == Some(AwsService::Iam.as_str()) => AwsService::Iam,
-        true => AwsService::Sts,
-        false if is_cloudtrail(headers) => AwsService::CloudTrail,
-        false => AwsService::Kms,
+    let is_query_protocol = (is_form || has_action) && !headers.contains_key(&TARGET);
+    if is_query_protocol {
+        let is_iam = scope_service(headers) == Some(AwsService::Iam.as_str());
+        if is_iam { AwsService::Iam } else { AwsService::Sts }
+    } else if is_cloudtrail(headers) {
+        AwsService::CloudTrail
+    } else {
+        AwsService::Kms
     }
 }
 

@@ -63,7 +63,9 @@ impl AwsApi {
                 self.refuse(incoming, operation, Form::default()).await;
             }
             AwsService::CloudTrail => {
-                request::cloudtrail_operation(headers).filter(|name| *name == Action::LookupEvents.name())?;
+                if request::cloudtrail_operation(headers)? != Action::LookupEvents.name() {
+                    return None;
+                }
                 self.refuse(incoming, ReadOnly(Action::LookupEvents), Form::default())
                     .await;
             }

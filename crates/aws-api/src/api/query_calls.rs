@@ -88,9 +88,10 @@ impl AwsApi {
         let caller = self.service.handle(call, checked, execute).await?;
 
         let identity = sts::caller_identity(&caller);
-        let body = match sts::accepts_json(signed.parts) {
-            true => sts::json_response(&identity, request_id),
-            false => query::response(AwsService::Sts, sts::GET_CALLER_IDENTITY, &identity, request_id),
+        let body = if sts::accepts_json(signed.parts) {
+            sts::json_response(&identity, request_id)
+        } else {
+            query::response(AwsService::Sts, sts::GET_CALLER_IDENTITY, &identity, request_id)
         };
         Ok(body.into())
     }
@@ -143,9 +144,10 @@ impl AwsApi {
             .service
             .handle(call, Ok(Form::new(parsed.parameters)), execute)
             .await?;
-        let body = match sts::is_from_kmsctl(signed.parts) {
-            true => output.to_json().to_string(),
-            false => query::response(AwsService::Iam, &parsed.action, &output, request_id),
+        let body = if sts::is_from_kmsctl(signed.parts) {
+            output.to_json().to_string()
+        } else {
+            query::response(AwsService::Iam, &parsed.action, &output, request_id)
         };
         // Zeroize the response after sending, because it may contain the secret of a new access key.
         Ok(Outcome::Local(SecretBuffer::from(body).into()))

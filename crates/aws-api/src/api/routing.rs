@@ -103,7 +103,7 @@ impl Router<'_> {
         }
         // A lost region may still respond, but its state is out of date.
         let is_lost = is_partner && self.api.authenticator.node().view().state.is_lost(region);
-        if let Some(forwarder) = self.forwarder.filter(|_| !is_lost) {
+        if !is_lost && let Some(forwarder) = self.forwarder {
             if !is_partner || operation != Operation::DisableKey {
                 let response = forwarder
                     .forward(addressed, &self.signed, self.origin, operation.is_change())
@@ -165,7 +165,8 @@ impl Router<'_> {
         incoming: AuthenticatedRequest<'_>,
         region: &RegionName,
     ) -> Result<Outcome, Refusal> {
-        let (service, deadline) = (&self.api.service, incoming.deadline);
+        let service = &self.api.service;
+        let deadline = incoming.deadline;
         let state = Arc::clone(&self.api.authenticator.node().view().state);
         let may_forward = !state.is_lost(region) && !is_blocked(&state, &incoming.context);
         drop(state);
@@ -177,19 +178,20 @@ impl Router<'_> {
             AwsService::Sts => may_forward_secrets(),
             _ => may_forward && !has_plaintext,
         };
-        if prefers_addressed && let Some(outcome) = self.try_addressed(READ_WAIT_MAX).await {
-            return Ok(outcome);
+        if prefers_addressed {
+            let forwarded = self.try_addressed(READ_WAIT_MAX).await;
+            if let Some(outcome) = forwarded {
+                return Ok(outcome);
+            }
         }
         self.api.balancing.readiness.record_standing_in(region);
         let (result, routing) = self.run_here(auth, incoming).await;
-        if has_plaintext
-            && routing.needs_addressed_region()
-            && may_forward_secrets()
-            && let Some(outcome) = self
-                .try_addressed(deadline.saturating_duration_since(Instant::now()))
-                .await
-        {
-            return Ok(outcome);
+        if has_plaintext && routing.needs_addressed_region() && may_forward_secrets() {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            let forwarded = self.try_addressed(time_left).await;
+            if let Some(outcome) = forwarded {
+                return Ok(outcome);
+            }
         }
         result.map(Outcome::Local).map_err(|refusal| match refusal {
             Refusal::Operation(error) => service.error_for_caller(Some(region), error).into(),

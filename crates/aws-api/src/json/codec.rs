@@ -331,10 +331,8 @@ impl Value for Timestamp {
             .saturating_mul(1_000)
             .saturating_add(i64::from(self.nanos / 1_000_000));
         let sign = if milliseconds < 0 { "-" } else { "" };
-        let (seconds, rest) = (
-            milliseconds.unsigned_abs() / 1_000,
-            milliseconds.unsigned_abs() % 1_000,
-        );
+        let seconds = milliseconds.unsigned_abs() / 1_000;
+        let rest = milliseconds.unsigned_abs() % 1_000;
         out.append(format!("{sign}{seconds}.{rest:03}").as_bytes());
     }
 }

@@ -37,9 +37,10 @@ fn every_field_has_its_name_from_the_service_model() {
         .iter()
         .map(|message| {
             let members = message.field.iter().map(|field| {
-                let name = match field.number() < OWN_FIELDS_FROM {
-                    true => pascal_case(field.name()),
-                    false => codec::NOT_IN_THE_MODEL.to_owned(),
+                let name = if field.number() < OWN_FIELDS_FROM {
+                    pascal_case(field.name())
+                } else {
+                    codec::NOT_IN_THE_MODEL.to_owned()
                 };
                 (field.name().to_owned(), name)
             });

@@ -160,7 +160,9 @@ impl<'a> Parameters<'a> {
                 echo(algorithm)
             )));
         }
-        let (mut credential, mut signed_headers, mut signature) = (None, None, None);
+        let mut credential = None;
+        let mut signed_headers = None;
+        let mut signature = None;
         for parameter in rest.split(',').map(str::trim).filter(|p| !p.is_empty()) {
             let Some((name, value)) = parameter.split_once('=') else {
                 return Err(incomplete(format!(
@@ -179,7 +181,8 @@ impl<'a> Parameters<'a> {
                     )));
                 }
             };
-            if slot.replace(value).is_some() {
+            let earlier = slot.replace(value);
+            if earlier.is_some() {
                 return Err(incomplete(format!(
                     "Authorization header has more than one '{name}' parameter."
                 )));

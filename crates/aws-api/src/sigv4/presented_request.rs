@@ -41,13 +41,14 @@ impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
     fn read(text: &'a str) -> Option<Self> {
         let mut lines = text.lines();
         let mut request_line = lines.next()?.split(' ');
-        let (method, target) = (request_line.next()?, request_line.next()?);
+        let method = request_line.next()?;
+        let target = request_line.next()?;
         let mut headers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (index, line) in lines.take_while(|line| !line.is_empty()).enumerate() {
             let (name, value) = line.split_once(':')?;
             let name = name.to_ascii_lowercase();
-            if index >= HEADERS_MAX || (AT_MOST_ONCE.contains(&name.as_str()) && headers.contains_key(&name))
-            {
+            let is_forbidden_repeat = AT_MOST_ONCE.contains(&name.as_str()) && headers.contains_key(&name);
+            if index >= HEADERS_MAX || is_forbidden_repeat {
                 return None;
             }
             headers.entry(name).or_default().push(value.trim());
@@ -62,11 +63,14 @@ impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
             given.find(|(given, _)| *given == name).map(|(_, value)| value)
         };
         let mut scope = parameter("Credential")?.split('/');
-        let (access_key, date) = (scope.next()?.parse().ok()?, scope.next()?);
-        let (region, service) = (scope.next()?, scope.next()?);
+        let access_key = scope.next()?.parse().ok()?;
+        let date = scope.next()?;
+        let region = scope.next()?;
+        let service = scope.next()?;
         let sent = first("x-amz-date")?;
         let signed_at = signing_time::parse(sent)?;
-        if (scope.next(), scope.next()) != (Some("aws4_request"), None) || !sent.starts_with(date) {
+        let scope_end = (scope.next(), scope.next());
+        if scope_end != (Some("aws4_request"), None) || !sent.starts_with(date) {
             return None;
         }
         Some(Self {
