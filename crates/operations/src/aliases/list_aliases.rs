@@ -43,8 +43,10 @@ pub(crate) async fn list_aliases(
                 Some(key_id) => {
                     let key = authorizer.key("keyId", key_id, KeyForms::IdOrArn)?;
 
-                    let link = key.row().link_in_force().filter(|_| addressed.is_some());
-                    if link.is_some_and(|link| !link.aliases.iter().eq(state.visible_aliases(key.row()))) {
+                    if addressed.is_some()
+                        && let Some(link) = key.row().link_in_force()
+                        && !link.aliases.iter().eq(state.visible_aliases(key.row()))
+                    {
                         return Err(KmsError::NotFound(
                             "This copy's aliases differ from the linked ones.".into(),
                         )

@@ -104,7 +104,8 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
         .await;
         Ok(run_items(service, &call, &request, items).await)
     };
-    let (addressed, routing) = (call.context.addressed_region.clone(), call.routing.clone());
+    let addressed = call.context.addressed_region.clone();
+    let routing = call.routing.clone();
     let finished = service.handle(call, Ok(shared), execute).await?;
     Ok(finished.result?.into_results(|error| {
         if let Some(routing) = &routing {

@@ -73,7 +73,8 @@ impl BatchRequest for v1::BatchReEncryptRequest {
     ) -> Result<Work, OperationError> {
         let decrypting = source(self).for_decrypting(subject)?;
         let encrypting = destination(self).for_encrypting(subject)?;
-        let (input, target) = (decrypting.input(ciphertext), encrypting.target());
+        let input = decrypting.input(ciphertext);
+        let target = encrypting.target();
         let (from, to) = re_encryption_keys(service, authorizer, &input, &target)?;
         Ok(Work::ReEncrypt(from, to, self.dry_run))
     }

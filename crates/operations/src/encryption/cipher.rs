@@ -118,10 +118,11 @@ fn symmetric_decryption_key(
         Some(text) => Some(authorizer.key(request.key_member, text, KeyForms::Any)?),
         None => authorize_identified(service, authorizer, request)?,
     };
-    let previous = named
-        .as_ref()
-        .map(|key| previous_key(service, authorizer.call(), key, request));
-    if let Some(previous) = previous.transpose()?.flatten()
+    let previous = match &named {
+        Some(key) => previous_key(service, authorizer.call(), key, request)?,
+        None => None,
+    };
+    if let Some(previous) = previous
         && let Some(key) = named
     {
         return Ok(Ok(EncryptionKey::at_previous_kms(
@@ -196,9 +197,10 @@ fn named_by_ciphertext(
             OperationError::Kms(KmsError::KeyNotFound(_) | KmsError::AccessDenied(_))
             | OperationError::Caused(KmsError::AccessDenied(_), _),
         ) if !is_own => {
-            match authorizer.may_use_key_with_material(one_bit_away(header.key_id), &header.material_id) {
-                true => Err(KmsError::InvalidCiphertext.into()),
-                false => Err(KmsError::AccessDenied(FOREIGN_CIPHERTEXT.into()).into()),
+            if authorizer.may_use_key_with_material(one_bit_away(header.key_id), &header.material_id) {
+                Err(KmsError::InvalidCiphertext.into())
+            } else {
+                Err(KmsError::AccessDenied(FOREIGN_CIPHERTEXT.into()).into())
             }
         }
         authorized => authorized,

@@ -56,14 +56,12 @@ async fn generate_pair(
 ) -> Result<DataKeyPair, OperationError> {
     let keyring = Arc::clone(&service.keyring);
     let generate = move || keyring.with_rng(|rng| data_key_pair::generate(spec, rng));
-    match spec.is_rsa() {
-        true => {
-            let pool = service.generation.select(spec == DataKeyPairSpec::Rsa2048);
-            service
-                .late_pairs
-                .take_or_generate(call, pool, spec, generate)
-                .await
-        }
-        false => Ok(generate()?),
+    if !spec.is_rsa() {
+        return Ok(generate()?);
     }
+    let pool = service.generation.select(spec == DataKeyPairSpec::Rsa2048);
+    service
+        .late_pairs
+        .take_or_generate(call, pool, spec, generate)
+        .await
 }

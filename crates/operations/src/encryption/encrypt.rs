@@ -28,7 +28,8 @@ pub(crate) async fn encrypt(
         algorithm,
         context: &context,
     };
-    let (plaintext, dry_run) = (plaintext.expose(), request.dry_run);
+    let plaintext = plaintext.expose();
+    let dry_run = request.dry_run;
     let encrypted = service.read_then_run(
         call,
         |authorizer| target_key(service, authorizer, &target),

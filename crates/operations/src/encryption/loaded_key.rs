@@ -133,19 +133,24 @@ pub(super) fn load_key(
         let is_nowhere = OnceCell::new();
         Ok(Err(Box::new(UnknownMaterial { key, id, is_nowhere })))
     };
-    let (key_name, key_arn, origin) = (key.name(), key.arn().to_text(), key.row().origin);
+    let key_name = key.name();
+    let key_arn = key.arn().to_text();
+    let origin = key.row().origin;
     let (name, holder) = if origin == KeyOrigin::AwsCloudHsm {
         let Some(row) = key.state().material(&key_name, &id) else {
             return unknown(key);
         };
-        let (name, in_hsm) = (material_name(row), service.key_stores.hsm.key(&key, row)?);
+        let name = material_name(row);
+        let in_hsm = service.key_stores.hsm.key(&key, row)?;
         (name, Holder::Hsm(InStore::new(in_hsm, key, context)))
     } else {
         let found = service.material(&key, &id)?;
         let Some((name, material)) = found.map(|(row, material)| (material_name(row), material)) else {
             return unknown(key);
         };
-        let cipher = (material.as_symmetric()).map(|material| Cipher::new(material, &name, context));
+        let cipher = material
+            .as_symmetric()
+            .map(|material| Cipher::new(material, &name, context));
         let holder = match (origin, cipher) {
             (KeyOrigin::ExternalKeyStore, Some(inner)) => Holder::External(InStore::new(inner, key, context)),
             (_, Some(cipher)) => Holder::Symmetric(Box::new(cipher)),
@@ -259,9 +264,11 @@ pub(super) async fn missing_material(
             .await
     };
     // Box this rarely used future, which would otherwise enlarge the future of every decryption.
-    match *Box::pin(is_nowhere.get_or_init(query)).await {
-        true => KmsError::InvalidCiphertext.into(),
-        false => KmsError::KeyUnavailable(key.arn().clone()).into(),
+    let is_unknown_everywhere = *Box::pin(is_nowhere.get_or_init(query)).await;
+    if is_unknown_everywhere {
+        KmsError::InvalidCiphertext.into()
+    } else {
+        KmsError::KeyUnavailable(key.arn().clone()).into()
     }
 }
 
@@ -289,7 +296,8 @@ pub(super) async fn decrypt_bytes(
         Holder::Symmetric(cipher) => cipher.decrypt(ciphertext),
         Holder::Previous(key) => return Box::pin(key.decrypt(service, call, ciphertext)).await,
         Holder::Rsa(material) => {
-            let (algorithm, ciphertext) = (key.algorithm, ciphertext.to_vec());
+            let algorithm = key.algorithm;
+            let ciphertext = ciphertext.to_vec();
             let decrypt = move |rsa: &KeyMaterial| rsa_oaep::decrypt(rsa, algorithm, &ciphertext);
             Box::pin(service.private_operation(call, material, decrypt)).await?
         }
@@ -297,7 +305,8 @@ pub(super) async fn decrypt_bytes(
             return Box::pin(stored.material.decrypt(&stored.context, ciphertext)).await;
         }
         Holder::External(stored) => {
-            let (proxies, checked) = (&service.key_stores.external, &stored.checked);
+            let proxies = &service.key_stores.external;
+            let checked = &stored.checked;
             let inner =
                 Box::pin(proxies.decrypt(call, checked, &key.name, &stored.context, ciphertext)).await?;
             let decrypted = stored.material.decrypt(&inner);

@@ -103,8 +103,9 @@ pub(super) async fn identifying_service<'s>(
 impl DecryptionInput<'_> {
     /// The ciphertext's position in the request, if only a previous KMS could identify its key.
     pub(super) fn unidentified(&self) -> Option<usize> {
-        self.foreign
-            .filter(|_| self.key_id.is_none() && self.algorithm == EncryptionAlgorithm::SymmetricDefault)
+        let needs_identifying =
+            self.key_id.is_none() && self.algorithm == EncryptionAlgorithm::SymmetricDefault;
+        if needs_identifying { self.foreign } else { None }
     }
 }
 
@@ -207,9 +208,12 @@ pub(super) fn previous_key(
 ) -> Result<Option<PreviousKey>, OperationError> {
     let is_own =
         || CiphertextHeader::parse(input.ciphertext).is_ok_and(|header| header.key_id == key.name().key_id);
-    let Some(position) = input.foreign.filter(|_| is_adopted(key) && !is_own()) else {
+    let Some(position) = input.foreign else {
         return Ok(None);
     };
+    if !is_adopted(key) || is_own() {
+        return Ok(None);
+    }
     let Some(previous) = service.previous_kms(call, key.name().account) else {
         return cannot_read_through(call);
     };

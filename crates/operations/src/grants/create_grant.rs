@@ -122,7 +122,8 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
         return Ok(None);
     };
     reject_service_member("SourceArn", given.source_arn.as_ref())?;
-    let (equals, subset) = (&given.encryption_context_equals, &given.encryption_context_subset);
+    let equals = &given.encryption_context_equals;
+    let subset = &given.encryption_context_subset;
     let (is_subset, context) = match (equals.is_empty(), subset.is_empty()) {
         (true, true) => return Ok(None),
         (false, true) => (false, equals),
@@ -158,9 +159,10 @@ fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError>
     if let Some(session) = SessionArn::of(arn) {
         let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
         let is_name = (2..=64).contains(&session.name.len()) && session.name.bytes().all(is_of_name);
-        let arn = stored_session_arn(state, arn)
-            .filter(|_| is_name)
-            .ok_or_else(unknown)?;
+        if !is_name {
+            return Err(unknown());
+        }
+        let arn = stored_session_arn(state, arn).ok_or_else(unknown)?;
         if !state.has_level(SESSION_GRANTS_LEVEL) {
             let text = format!(
                 "Grants for sessions need feature level {SESSION_GRANTS_LEVEL}. Finish upgrading the region, or \

@@ -21,11 +21,11 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
         key_id: grant.key.key_id,
     };
     let constraint = grant.constraint.as_ref().map(|constraint| {
-        let (context, none) = (constraint.context.clone(), Default::default());
+        let context = constraint.context.clone();
         let (equals, subset) = if constraint.is_subset {
-            (none, context)
+            (Default::default(), context)
         } else {
-            (context, none)
+            (context, Default::default())
         };
         v1::GrantConstraints {
             encryption_context_subset: subset,

@@ -26,10 +26,19 @@ pub(crate) async fn list_grants(
     service
         .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
-            let (state, name) = (key.state(), key.name());
+            let state = key.state();
+            let name = key.name();
             let region = region_of(state)?;
             let grants = match wanted {
-                Some(id) => Either::Left(state.grant(&name, &id).filter(|_| Some(id) > after).into_iter()),
+                Some(id) => {
+                    let is_after_marker = Some(id) > after;
+                    let grant = if is_after_marker {
+                        state.grant(&name, &id)
+                    } else {
+                        None
+                    };
+                    Either::Left(grant.into_iter())
+                }
                 None => Either::Right(state.grants_after(name, after)),
             };
             let grantee = request.grantee_principal.as_ref();

@@ -40,7 +40,11 @@ pub(crate) async fn list_retirable_grants(
             let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
             let is_own_session =
                 SessionArn::of(arn).is_some_and(|session| session.account == call.account().as_str());
-            let session = stored_session_arn(state, arn).filter(|_| is_own_session);
+            let session = if is_own_session {
+                stored_session_arn(state, arn)
+            } else {
+                None
+            };
             let named = row
                 .map(|row| row.id.to_string())
                 .or(account)

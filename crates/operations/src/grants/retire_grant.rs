@@ -45,7 +45,8 @@ fn parse_grant(
         (Some(token), None, None) => parse_token(&service.markers()?, token),
         (None, Some(key), Some(id)) => match key.parse() {
             Ok(KeyReference::KeyArn(arn)) => {
-                let (account, key_id) = (arn.account, arn.key_id);
+                let account = arn.account;
+                let key_id = arn.key_id;
                 Ok((KeyName { account, key_id }, grant_id(id)?))
             }
             Err(_) if key.starts_with("arn:") => Err(malformed_key_reference(key).into()),

@@ -163,7 +163,8 @@ fn decide_import(
     new_id: MaterialId,
     options: &ImportOptions,
 ) -> Result<AuthorizedChange, OperationError> {
-    let (state, row) = (key.state(), key.row());
+    let state = key.state();
+    let row = key.row();
     let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
     if is_long && !state.has_level(LONG_HMAC_LEVEL) {
         return Err(KmsError::UnsupportedOperation(format!(

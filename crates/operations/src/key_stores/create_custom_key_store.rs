@@ -31,10 +31,8 @@ pub(crate) async fn create_custom_key_store(
     )?;
     let credential = secrets.credential()?;
     let (backend, secret) = parse(&request, &secrets, credential.as_ref())?;
-    let (account, id) = (
-        call.account(),
-        KeyStoreId::from_random(service.keyring.random_bytes()),
-    );
+    let account = call.account();
+    let id = KeyStoreId::from_random(service.keyring.random_bytes());
     let command = |state: &State| {
         let secret = service
             .keyring
@@ -48,23 +46,28 @@ pub(crate) async fn create_custom_key_store(
         })))
     };
     let key = request_key(call, &request);
-    let is_new = service.read(call, |authorizer| {
-        let allowed = authorizer.account()?;
-        let state = allowed.state();
-        if state.cached_reply(call.principal(), &key).is_some() {
-            return Ok(false);
-        }
-        check_level(state)?;
-        // This comes first, so that an account learns nothing about a cluster that it may not use.
-        if let Backend::Hsm(hsm) = &backend {
-            service
-                .key_stores
-                .hsm
-                .check_cluster(account, &hsm.cluster_id, &hsm.trust_anchor)?;
-        }
-        check_acceptable(state, command(state)?).map(|()| true)
-    });
-    if let (true, Backend::Proxy(proxy), Some(credential)) = (is_new.await?, &backend, &credential) {
+    let is_new = service
+        .read(call, |authorizer| {
+            let allowed = authorizer.account()?;
+            let state = allowed.state();
+            if state.cached_reply(call.principal(), &key).is_some() {
+                return Ok(false);
+            }
+            check_level(state)?;
+            // This comes first, so that an account learns nothing about a cluster that it may not use.
+            if let Backend::Hsm(hsm) = &backend {
+                service
+                    .key_stores
+                    .hsm
+                    .check_cluster(account, &hsm.cluster_id, &hsm.trust_anchor)?;
+            }
+            check_acceptable(state, command(state)?).map(|()| true)
+        })
+        .await?;
+    if is_new
+        && let Backend::Proxy(proxy) = &backend
+        && let Some(credential) = &credential
+    {
         let external = &service.key_stores.external;
         external
             .check_proxy(call, &proxy.uri_endpoint, &proxy.uri_path, credential)
@@ -85,12 +88,13 @@ pub(crate) async fn create_custom_key_store(
 }
 
 fn check_level(state: &State) -> Result<(), KmsError> {
-    match state.has_level(KEY_STORES_LEVEL) {
-        true => Ok(()),
-        false => Err(KmsError::UnsupportedOperation(format!(
+    if state.has_level(KEY_STORES_LEVEL) {
+        Ok(())
+    } else {
+        Err(KmsError::UnsupportedOperation(format!(
             "Custom key stores need feature level {KEY_STORES_LEVEL}. An operator must upgrade every node of \
              this region, and then run `kmsctl region raise-feature-level`."
-        ))),
+        )))
     }
 }
 

@@ -62,8 +62,13 @@ fn no_such_name(name: &str) -> KmsError {
 }
 
 fn entry(state: &State, store: &KeyStore) -> v1::CustomKeyStoresListEntry {
-    let (hsm, failure) = (store.hsm(), store.failure.as_ref());
-    let rejection = store.rejected_by.keys().next().filter(|_| failure.is_some());
+    let hsm = store.hsm();
+    let failure = store.failure.as_ref();
+    let rejection = if failure.is_some() {
+        store.rejected_by.keys().next()
+    } else {
+        None
+    };
     v1::CustomKeyStoresListEntry {
         custom_key_store_id: store.id.to_string(),
         custom_key_store_name: store.name.clone(),

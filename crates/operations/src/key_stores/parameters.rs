@@ -91,13 +91,14 @@ pub(super) fn check_uri_path(path: &str) -> Result<(), KmsError> {
 pub(crate) fn check_xks_key_id(id: &str) -> Result<(), KmsError> {
     text_within("xksKeyId", id, 1, 128)?;
     check_pattern("xksKeyId", id, has_only(id, b"-_."), "^[a-zA-Z0-9-_.]+$")?;
-    match kms_xks::limits::is_key_id(id) {
-        true => Ok(()),
-        false => Err(constraint(
+    if kms_xks::limits::is_key_id(id) {
+        Ok(())
+    } else {
+        Err(constraint(
             "xksKeyId",
             id,
             "Member must be usable as a segment of a URI path",
-        )),
+        ))
     }
 }
 
@@ -146,12 +147,13 @@ fn has_only(text: &str, punctuation: &[u8]) -> bool {
 }
 
 fn check_pattern(member: &str, text: &str, matches: bool, pattern: &str) -> Result<(), KmsError> {
-    match matches {
-        true => Ok(()),
-        false => Err(constraint(
+    if matches {
+        Ok(())
+    } else {
+        Err(constraint(
             member,
             text,
             &format!("Member must satisfy regular expression pattern: {pattern}"),
-        )),
+        ))
     }
 }

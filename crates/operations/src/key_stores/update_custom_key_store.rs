@@ -149,12 +149,13 @@ impl Update<'_> {
             || request.xks_proxy_vpc_endpoint_service_owner.is_some();
         check_connectivity(request.xks_proxy_connectivity.as_deref(), names_vpc_service)?;
         let mut members = self.hsm_members().into_iter().chain(self.proxy_members());
-        match name.is_some() || members.any(|(_, is_present)| is_present) {
-            true => Ok(()),
-            false => Err(KmsError::Validation(
+        let changes_something = name.is_some() || members.any(|(_, is_present)| is_present);
+        if !changes_something {
+            return Err(KmsError::Validation(
                 "The request must specify at least one property to change.".into(),
-            )),
+            ));
         }
+        Ok(())
     }
 
     fn hsm_members(&self) -> [(&'static str, bool); 2] {

@@ -124,7 +124,8 @@ fn decide_create_key(
     material: Option<&(MaterialId, KeyMaterial)>,
 ) -> Result<AuthorizedChange, OperationError> {
     let wrap = |(material_id, material): &(MaterialId, KeyMaterial)| {
-        let (material_id, origin) = (*material_id, options.origin);
+        let material_id = *material_id;
+        let origin = options.origin;
         service
             .keyring
             .wrap_material(allowed.state(), name, material_id, origin, material)

@@ -99,7 +99,8 @@ fn describe(
     key_id: &str,
 ) -> Result<v1::KeyMetadata, OperationError> {
     let key = authorizer.key("keyId", key_id, KeyForms::Any)?;
-    let (state, partners) = (key.state(), &service.stand_in.regions);
+    let state = key.state();
+    let partners = &service.stand_in.regions;
     let outage_protection = (!partners.is_empty() && key.row().deletion.is_none()).then(|| {
         let gaps: Vec<_> = state.gaps_of(key.row(), partners).map(Gap::as_str).collect();
         if gaps.is_empty() {

@@ -19,7 +19,8 @@ pub(crate) async fn schedule_key_deletion(
     let pending_window_days = match request.pending_window_in_days {
         None => PENDING_WINDOW_DAYS_DEFAULT,
         Some(days) => {
-            let (min, max) = (*PENDING_WINDOW_DAYS.start(), *PENDING_WINDOW_DAYS.end());
+            let min = *PENDING_WINDOW_DAYS.start();
+            let max = *PENDING_WINDOW_DAYS.end();
             number_within("pendingWindowInDays", days, min, max)?
         }
     };

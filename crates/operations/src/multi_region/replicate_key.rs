@@ -111,7 +111,8 @@ async fn await_replica(
     changed: &AppliedChange<AuthorizedKey>,
     region: &RegionName,
 ) -> Result<Arc<State>, OperationError> {
-    let (arn, name) = (changed.allowed.arn(), changed.allowed.name());
+    let arn = changed.allowed.arn();
+    let name = changed.allowed.name();
     let confirmation = |state: &State| match &changed.reply {
         Reply::SharedChanged(stamp) => state.confirmation_of_replica(&name, stamp, region),
         _ => Confirmation::Safe,

@@ -45,7 +45,8 @@ pub(crate) async fn update_primary_region(
             },
         )
         .await?;
-    let (name, arn) = (changed.allowed.name(), changed.allowed.arn());
+    let name = changed.allowed.name();
+    let arn = changed.allowed.arn();
     let copy_of = |state: &State| state.key(&name)?.multi_region.clone();
     let state = service
         .await_region(call, &target, |state| {

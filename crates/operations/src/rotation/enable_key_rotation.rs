@@ -14,7 +14,8 @@ pub(crate) async fn enable_key_rotation(
     call: &Call,
     request: v1::EnableKeyRotationRequest,
 ) -> Result<v1::EnableKeyRotationResponse, OperationError> {
-    let (min, max) = (*ROTATION_PERIOD_DAYS.start(), *ROTATION_PERIOD_DAYS.end());
+    let min = *ROTATION_PERIOD_DAYS.start();
+    let max = *ROTATION_PERIOD_DAYS.end();
     let period_days = request
         .rotation_period_in_days
         .map(|days| number_within("rotationPeriodInDays", days, min, max))

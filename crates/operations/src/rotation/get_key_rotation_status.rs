@@ -28,7 +28,11 @@ pub(crate) async fn get_key_rotation_status(
                 key_id: key.arn().to_string(),
                 rotation_period_in_days: automatic
                     .then(|| i32::try_from(rotation.period_days).unwrap_or(i32::MAX)),
-                next_rotation_date: rotation.next_date.filter(|_| automatic).map(timestamp),
+                next_rotation_date: if automatic {
+                    rotation.next_date.map(timestamp)
+                } else {
+                    None
+                },
                 on_demand_rotation_start_date: pending_on_demand.map(|p| timestamp(p.started)),
             })
         })

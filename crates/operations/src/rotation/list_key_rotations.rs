@@ -63,7 +63,11 @@ fn entry(key: &AuthorizedKey, material: &Material) -> v1::RotationsListEntry {
     });
     let imported = material.imported.as_ref();
     let here = material.wrapped.is_some();
-    let expires = imported.filter(|_| here).map(|imported| imported.expires);
+    let expires = if here {
+        imported.map(|imported| imported.expires)
+    } else {
+        None
+    };
     v1::RotationsListEntry {
         key_id: key.arn().to_string(),
         key_material_id: Some(material.material_id.to_string()),

@@ -18,7 +18,8 @@ pub(crate) async fn get_public_key(
         .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::Any)?;
             let key = key.into_usable()?;
-            let (spec, usage) = (key.row().spec, key.row().usage);
+            let spec = key.row().spec;
+            let usage = key.row().usage;
             if !spec.is_asymmetric() {
                 return Err(KmsError::UnsupportedOperation(format!(
                     "{} key spec is {spec} which is not valid for GetPublicKey.",

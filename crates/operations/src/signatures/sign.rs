@@ -31,8 +31,10 @@ pub(crate) async fn sign(
             Ok((key.name(), key.arn().clone(), material))
         },
         |(key, arn, material)| {
-            let (algorithm, message_type) = (parsed.algorithm, parsed.message_type);
-            let (message, keyring) = (Arc::clone(&message), Arc::clone(&service.keyring));
+            let algorithm = parsed.algorithm;
+            let message_type = parsed.message_type;
+            let message = Arc::clone(&message);
+            let keyring = Arc::clone(&service.keyring);
             let sign = move |material: &KeyMaterial| {
                 keyring
                     .with_rng(|rng| signing::sign(material, algorithm, message_type, message.expose(), rng))

@@ -52,7 +52,8 @@ impl<'a> SigningRequest<'a> {
     }
 
     fn check_message(&self) -> Result<(), KmsError> {
-        let (algorithm, message_type) = (self.algorithm, self.message_type);
+        let algorithm = self.algorithm;
+        let message_type = self.message_type;
         if !algorithm.takes(message_type) {
             return Err(KmsError::Validation(format!(
                 "MessageType {message_type} is not supported for algorithm {algorithm}."

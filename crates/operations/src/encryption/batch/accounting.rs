@@ -97,7 +97,9 @@ impl Finished {
 
 /// Records the last use of each key with which an item has succeeded.
 pub(super) fn record_key_uses(service: &Service, call: &Call, items: &Items) {
-    let used = (items.successful_work()).flat_map(|work| [work.source(), work.destination()]);
+    let used = items
+        .successful_work()
+        .flat_map(|work| [work.source(), work.destination()]);
     for key in used.flatten().map(|used| used.key).collect::<BTreeSet<_>>() {
         service.record_key_use(call, key);
     }

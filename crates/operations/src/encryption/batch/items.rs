@@ -199,7 +199,10 @@ impl Items {
     /// Converts the outcomes for the response.
     pub(super) fn into_results(self, for_caller: impl Fn(OperationError) -> OperationError) -> Results {
         // Every allowed group was last decided on the same view, so an alias has named one key.
-        let key_arn = (self.successful_work().find_map(Work::destination)).map(|key| key.key_arn.clone());
+        let key_arn = self
+            .successful_work()
+            .find_map(Work::destination)
+            .map(|key| key.key_arn.clone());
         let unfinished = || Err(KmsError::Internal("the item did not run".into()).into());
         let items = self.outcomes.into_iter().map(|outcome| {
             match outcome.unwrap_or_else(unfinished).map_err(&for_caller) {

@@ -83,12 +83,13 @@ impl<'a> Shared<'a> {
     /// Like [`Self::context_of`], but rejects an item that has both. Merging them and replacing one are both
     /// plausible, and a caller that assumed the other would bind its data to the wrong context.
     fn only_context(&self, own: &Pairs) -> Result<Pairs, KmsError> {
-        match own.is_empty() || self.context.is_empty() {
-            true => Ok(self.context_of(own)),
-            false => Err(KmsError::Validation(format!(
+        if own.is_empty() || self.context.is_empty() {
+            Ok(self.context_of(own))
+        } else {
+            Err(KmsError::Validation(format!(
                 "{} is set both for the batch and for this item. Set it in only one place.",
                 self.names.context
-            ))),
+            )))
         }
     }
 

@@ -94,7 +94,8 @@ impl Work {
             }
             Self::GenerateDataKey(key, length) => {
                 let (data_key, ciphertext) = encrypt_new_data_key(service, call, key, *length).await?;
-                (output.plaintext, output.ciphertext) = (Some(data_key), Some(ciphertext));
+                output.plaintext = Some(data_key);
+                output.ciphertext = Some(ciphertext);
             }
         }
         output.source_key_arn = self.source().map(|key| key.key_arn.clone());

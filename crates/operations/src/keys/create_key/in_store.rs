@@ -112,7 +112,9 @@ fn store_material(
     options: &KeyOptions,
     hsm_copy: &[u8],
 ) -> Result<NewMaterial, OperationError> {
-    let (keyring, spec, origin) = (&service.keyring, options.spec, options.origin);
+    let keyring = &service.keyring;
+    let spec = options.spec;
+    let origin = options.origin;
     let (material_id, wrapped) = match origin {
         KeyOrigin::AwsCloudHsm => {
             let id = MaterialId(keyring.random_bytes());

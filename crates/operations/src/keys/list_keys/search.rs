@@ -64,12 +64,13 @@ pub(super) async fn search_keys(
             let allowed = authorizer.account()?;
             let region = region_of(allowed.state())?;
             let viewer = Viewer::new(allowed.state(), call);
-            let (found, total) = match is_indexed {
-                true => (
+            let (found, total) = if is_indexed {
+                (
                     Either::Left(indexed_matches(&query, &viewer, after)),
                     query.count(&viewer),
-                ),
-                false => (Either::Right(scan.matches()), scan.total),
+                )
+            } else {
+                (Either::Right(scan.matches()), scan.total)
             };
             let page = service.page(
                 &listing,
@@ -139,14 +140,14 @@ impl Scan<'_> {
 
     /// Examines keys for [`TURN_DURATION`], and returns whether the scan is complete.
     fn take_turn(&mut self, state: &State, call: &Call) -> bool {
-        let (began, examined) = (Instant::now(), self.examined);
+        let began = Instant::now();
+        let examined = self.examined;
         let viewer = Viewer::new(state, call);
-        let ids = match self.query.wants_service_keys() {
-            true => {
-                let all = state.service_key_ids_of(call.account()).into_iter();
-                Either::Left(all.filter(|id| Some(*id) > examined))
-            }
-            false => Either::Right(state.key_ids_of(call.account(), examined, Direction::Ascending)),
+        let ids = if self.query.wants_service_keys() {
+            let all = state.service_key_ids_of(call.account()).into_iter();
+            Either::Left(all.filter(|id| Some(*id) > examined))
+        } else {
+            Either::Right(state.key_ids_of(call.account(), examined, Direction::Ascending))
         };
         for id in ids {
             if let Some(position) = self.query.position_if_matching(&viewer, id) {

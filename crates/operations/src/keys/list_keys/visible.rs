@@ -53,9 +53,12 @@ impl<'a> Viewer<'a> {
         after: Option<(&str, KeyId)>,
         direction: Direction,
     ) -> impl Iterator<Item = KeyId> {
-        let (state, account, sees_aliases) = (self.state, self.call.account(), self.sees_aliases);
+        let state = self.state;
+        let account = self.call.account();
+        let sees_aliases = self.sees_aliases;
         let after_unnamed = after.and_then(|(alias, id)| alias.is_empty().then_some(id));
-        let named = (state.key_ids_by_alias(account, after, direction))
+        let named = state
+            .key_ids_by_alias(account, after, direction)
             .take_while(move |_| sees_aliases && after_unnamed.is_none());
         let unnamed = state
             .key_ids_of(account, after_unnamed, direction)
