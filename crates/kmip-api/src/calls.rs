@@ -48,11 +48,14 @@ impl Session<'_> {
             .map(|read| Arc::clone(&read.view.state))
             .map_err(Clone::clone);
         let mut call = Call::new(operation, self.context(state.as_deref().ok())?, None, deadline);
-        let audited = read.map(|timed_view| {
-            call.read_at = Some(timed_view.read_at);
-            call.timed_view = Some(timed_view);
-            Audited(request)
-        });
+        let audited = match read {
+            Ok(timed_view) => {
+                call.read_at = Some(timed_view.read_at);
+                call.timed_view = Some(timed_view);
+                Ok(Audited(request))
+            }
+            Err(error) => Err(error),
+        };
         let handled = self.service.handle(call, audited, |call, _| async move {
             let request = ClientRequest {
                 service: self.service,
@@ -96,7 +99,9 @@ impl Session<'_> {
             .map_or_else(|| format!("arn:aws:iam::{account}:user/{user}"), |row| row.arn())
             .parse()
             .map_err(|_| Reason::AuthenticationNotSuccessful.because("the user's ARN is invalid"))?;
-        let agent = (self.forwarded_by.map(|region| format!("forwarded by {region}")))
+        let agent = self
+            .forwarded_by
+            .map(|region| format!("forwarded by {region}"))
             .or_else(|| Some(format!("device {}", self.client.fingerprint?)));
         Ok(self.service.context(
             Caller::KmipClient { principal, user },

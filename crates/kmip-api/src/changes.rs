@@ -30,8 +30,11 @@ impl ClientRequest<'_> {
     }
 
     pub(crate) async fn create(&self) -> Outcome {
-        let (scope, name) = (&self.session.client.scope, self.new_name());
-        let new = match (self.service.keyring)
+        let scope = &self.session.client.scope;
+        let name = self.new_name();
+        let new = match self
+            .service
+            .keyring
             .with_rng(|rng| NewObject::from_request(self.request, scope, self.call.context.time, rng))
         {
             Ok(new) => new,
@@ -72,24 +75,24 @@ impl ClientRequest<'_> {
             .with_label(label.clone())
             .next()
             .is_some_and(|(key, _)| !key.is_replica());
-        let (holders, fetched) = match is_own {
-            true => (Vec::new(), None),
-            false => {
-                self.service
-                    .replication
-                    .fetch_kmip_object(&self.other_regions()?, local, &label)
-                    .await?
-            }
+        let (holders, fetched) = if is_own {
+            (Vec::new(), None)
+        } else {
+            self.service
+                .replication
+                .fetch_kmip_object(&self.other_regions()?, local, &label)
+                .await?
         };
         let state = fetched.as_ref().unwrap_or(local.state);
         let Some((key, held)) = self.session.scope(state).with_label(label).next() else {
             return Ok(None);
         };
-        if !new.repeats(
+        let is_repeat = new.repeats(
             held,
             &self.service.keyring.unwrap_kmip_object(state, key)?,
             local.now,
-        ) {
+        );
+        if !is_repeat {
             return Ok(None);
         }
         self.service
@@ -97,15 +100,17 @@ impl ClientRequest<'_> {
                 self.authorize_id(authorizer, Some(key.name.key_id))
             })
             .await?;
-        let Some(copy) = key.multi_region.as_deref().filter(|_| !is_own) else {
-            return self
-                .service
-                .await_kmip_release(self.call, key.name)
-                .await
-                .and(Ok(Some(key.name)));
+        let copy = match key.multi_region.as_deref() {
+            Some(copy) if !is_own => copy,
+            _ => {
+                self.service.await_kmip_release(self.call, key.name).await?;
+                return Ok(Some(key.name));
+            }
         };
         let mut holders = BTreeSet::from_iter(holders);
-        holders.extend(fetched.is_none().then(|| self.service.region.clone()));
+        if fetched.is_none() {
+            holders.insert(self.service.region.clone());
+        }
         // The primary counts only once it serves the object, because its lists omit a pending one.
         if holders.len() <= state.kmip_quorum(copy.replicas.keys()).0 {
             return Err(OperationError::Unconfirmed(format!(
@@ -127,18 +132,18 @@ impl ClientRequest<'_> {
         let scope = self.session.scope(state);
         let key = scope.target(self.request).map(|(key, _)| key);
         if let Some(peer) = self.session.forwarded_by {
-            if !key.is_some_and(|key| key.is_shared_with(peer)) || state.is_lost(peer) {
+            let has_current_copy = key.is_some_and(|key| key.is_shared_with(peer)) && !state.is_lost(peer);
+            if !has_current_copy {
                 return Err(Reason::GeneralFailure
                     .because(format!(
                         "{peer} has no current copy of the object; use another region"
                     ))
                     .into());
             }
-        } else if let Some(key) = key.filter(|key| key.deletion.is_none())
-            && let Some(copy) = key
-                .multi_region
-                .as_deref()
-                .filter(|copy| copy.epoch.region != self.service.region)
+        } else if let Some(key) = key
+            && key.deletion.is_none()
+            && let Some(copy) = key.multi_region.as_deref()
+            && copy.epoch.region != self.service.region
         {
             return self.forward(key.name, &copy.epoch.region).await;
         }
@@ -198,7 +203,7 @@ impl ClientRequest<'_> {
                 .await
                 .and(Ok(name))?,
             None => {
-                (self.service)
+                self.service
                     .create_kmip_object(self.call, self.new_name(), &new, |authorizer| {
                         Ok((self.authorize(authorizer)?, regions.clone()))
                     })

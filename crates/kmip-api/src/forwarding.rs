@@ -19,7 +19,8 @@ use std::sync::Arc;
 impl ClientRequest<'_> {
     /// Runs the request in `primary`, and waits until this region has its result.
     pub(crate) async fn forward(&self, name: KeyName, primary: &RegionName) -> Outcome {
-        let (replication, client) = (&self.service.replication, self.session.client);
+        let replication = &self.service.replication;
+        let client = self.session.client;
         let failure = |problem: &str| {
             let advice = if self.revokes() {
                 ". To stop a client now, run `kmsctl blocks add --all-regions`"
@@ -60,8 +61,9 @@ impl ClientRequest<'_> {
                 .key(&name)
                 .is_some_and(|key| KmipMatch::of(key).version.1 >= response.kmip_revision)
         };
+        let is_replicated = self.service.await_state(self.call, has_arrived).await;
         // A revocation succeeds only once it applies in the client's own region.
-        if !self.service.await_state(self.call, has_arrived).await && self.revokes() {
+        if !is_replicated && self.revokes() {
             return Err(failure("which has made the change, but has not replicated it here yet").into());
         }
         Ok(payload.fields()?.to_vec())
@@ -75,9 +77,10 @@ impl ForwardedChanges {
     /// Returns the Response Message and the object's revision. Accepts only changes to existing objects, so no value is
     /// ever returned on a peer's word.
     async fn run(&self, forwarded: HandOnRequest) -> Option<(Item, u64)> {
-        let caller = forwarded
-            .kmip
-            .filter(|_| forwarded.body.len() <= REQUEST_BYTES_MAX)?;
+        let caller = forwarded.kmip?;
+        if forwarded.body.len() > REQUEST_BYTES_MAX {
+            return None;
+        }
         let session = Session {
             service: &self.0,
             client: &KmipClient {

@@ -30,7 +30,8 @@ impl ClientRequest<'_> {
     }
 
     pub(crate) async fn locate(&self) -> Outcome {
-        let (scope, payload) = (self.session.scope(&self.state), &self.request.payload);
+        let scope = self.session.scope(&self.state);
+        let payload = &self.request.payload;
         self.check_permission().await?;
         let mut located = if scope.is_long_search(self.request) {
             self.service.scan(self.call, || scope.locate(payload)).await??
@@ -75,27 +76,28 @@ impl ClientRequest<'_> {
     /// Returns a state with the request's object if only other regions can serve it. `None` means that this region's
     /// answer stands, even if it is "not found".
     pub(crate) async fn fetch_target(&self) -> Result<Option<Box<State>>, OperationError> {
-        let Some(id) = self
-            .request
-            .id
-            .as_ref()
-            .filter(|_| !self.holds_target(&self.state))
-        else {
+        let Some(id) = &self.request.id else {
             return Ok(None);
         };
+        if self.holds_target(&self.state) {
+            return Ok(None);
+        }
         let scope = self.session.scope(&self.state);
         // A destroyed object still has its attributes.
-        if matches!(
+        let reads_attributes = matches!(
             self.request.operation,
             KmipOperation::GetAttributes | KmipOperation::GetAttributeList
-        ) && scope
-            .target(self.request)
-            .is_some_and(|(_, object)| object.is_destroyed())
+        );
+        if reads_attributes
+            && scope
+                .target(self.request)
+                .is_some_and(|(_, object)| object.is_destroyed())
         {
             return Ok(None);
         }
         self.check_permission().await?;
-        let (regions, label) = (self.other_regions()?, KmipLabel::Identifier(id.clone()));
+        let regions = self.other_regions()?;
+        let label = KmipLabel::Identifier(id.clone());
         let (_, fetched) = Box::pin(
             self.service
                 .replication

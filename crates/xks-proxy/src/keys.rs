@@ -159,7 +159,8 @@ impl XksProxy {
             return Err(KmsError::InvalidKeyUsage(problem).into());
         }
         let (row, material) = self.service.current_material(key)?;
-        let (name, material) = (material_name(row), symmetric(&material)?);
+        let name = material_name(row);
+        let material = symmetric(&material)?;
         let aad = request
             .additional_authenticated_data
             .as_deref()
@@ -241,13 +242,14 @@ fn key_metadata(key: &AuthorizedKey, offer: &OfferedKey) -> KeyMetadataResponse 
 /// Checks the key's state, and then that it is offered for the operation.
 fn usable(key: AuthorizedKey, is_offered: bool) -> Result<CheckedKey, KmsError> {
     let key = key.into_usable()?;
-    match is_offered {
-        true => Ok(key),
-        false => Err(KmsError::InvalidKeyUsage(format!(
+    if is_offered {
+        Ok(key)
+    } else {
+        Err(KmsError::InvalidKeyUsage(format!(
             "{} is not offered for {}",
             key.arn(),
             key.operation()
-        ))),
+        )))
     }
 }
 
