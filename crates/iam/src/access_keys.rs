@@ -28,6 +28,7 @@ fn render(user: &IamResource, key: &AccessKey) -> ResponseValue {
 pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.user_or_caller()?;
     let new_key = NewAccessKey::new(&iam.service.keyring);
+
     let decide = |found: &AuthorizedTarget| {
         let user = found.row.as_ref().ok_or_else(|| no_such_entity(target))?;
         let key_count = found.allowed.state().access_keys_of_user(user.id).count() as u64;
@@ -35,12 +36,14 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
             let text = format!("Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_PER_PRINCIPAL_MAX}");
             return Err(KmsError::LimitExceeded(text).into());
         }
+
         let principal = format!("arn:aws:iam::{}:user/{}", user.account, user.name);
         let principal = principal
             .parse()
             .map_err(|_| KmsError::Internal("cannot build an ARN from the user's name".into()))?;
         let secret = new_key.secret_for(&iam.service.keyring, found.allowed.state(), user.account)?;
         let wrapping_key = secret.wrapping_key;
+
         let command = CreateAccessKey {
             id: new_key.id,
             principal,
@@ -50,11 +53,13 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
         let decided = AuthorizedChange::new(&found.allowed, Command::CreateAccessKey(Box::new(command)));
         Ok(decided.wrapped_under(wrapping_key))
     };
+
     let find = |authorizer: &Authorizer<'_, IamOperation>| iam.authorize_target(authorizer, target);
     let changed = iam
         .service
         .change_iam(&iam.call, iam.form.parameters(), find, decide)
         .await?;
+
     let id = new_key.id;
     let secret = new_key.into_secret(&changed.reply)?;
     let key = changed.state().access_key(&id).cloned();
@@ -97,6 +102,7 @@ pub(crate) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
 pub(crate) async fn last_used(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let account = iam.account();
     let id = iam.key_id()?;
+
     let read = |authorizer: &Authorizer<'_, IamOperation>| {
         let owner = |state: &State| {
             let key = state.access_key(&id)?;
@@ -114,6 +120,7 @@ pub(crate) async fn last_used(iam: &Iam) -> Result<ResponseValue, OperationError
                 iam.call.principal()
             ))
         })?;
+
         let used = match iam.service.last_use(IdentityId::AccessKey(id)) {
             Some(used) => ResponseValue::one("LastUsedDate", used.at)
                 .with("ServiceName", used.service)
@@ -122,6 +129,7 @@ pub(crate) async fn last_used(iam: &Iam) -> Result<ResponseValue, OperationError
         };
         Ok(ResponseValue::one("UserName", user.name.as_str()).with("AccessKeyLastUsed", used))
     };
+
     iam.service.read(&iam.call, read).await
 }
 

@@ -66,6 +66,7 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
     let request = presented.claims();
     let source_arn = source_arn(form)?;
     let source_account = source_account(form)?;
+
     let begin = |authorizer: &Authorizer<'_, StsOperation>| {
         let allowed = authorizer.caller()?;
         let state = allowed.state();
@@ -76,6 +77,7 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         if !presented.is_signed_with(&secret) {
             return Err(invalid_signed_request());
         }
+
         let until = u64::try_from(request.signed_at.as_millisecond()).unwrap_or(0) + FRESH_MS;
         let via = Via {
             service: name.clone(),
@@ -91,11 +93,13 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         // Blocking the service also ends the session.
         session.inherited.add_origin(state, &call.context.caller);
         check_signer_is_active(authorizer, call, &session)?;
+
         let used = match request.token {
             None => IdentityId::AccessKey(request.access_key),
             Some(_) => IdentityId::IamResource(session.of),
         };
         service.record_use(used, &name);
+
         let account = session.principal.account();
         let answer = issue(service, state, &session, 0)?
             .response
@@ -103,6 +107,7 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
             .with("CallerAccount", account.to_string());
         Ok((answer, name, account))
     };
+
     let (answer, name, account) = service.read(call, begin).await?;
     if form.flag("WithKey")? {
         ensure_service_key(service, call, &name, account).await?;

@@ -39,10 +39,12 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     if !requested.iter().all(|filter| names.contains(filter)) {
         return Err(violation("filter", &format!("be one of {}", names.join(", "))));
     }
+
     let details = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let position = iam.position()?;
+
         let is_requested = |number: usize| requested.is_empty() || requested.contains(&KINDS[number].0);
         let own = OWN_KINDS
             .into_iter()
@@ -52,6 +54,7 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
                 let rows = position.resources_in(number, state, (account, kind));
                 rows.map(move |(sort_key, row)| (sort_key, number, Row::Own(row)))
             });
+
         let is_used = |id| state.iam_referring_to(id, account, None).next().is_some();
         let number = OWN_KINDS.len();
         let built_in = BUILT_IN_POLICIES
@@ -59,11 +62,13 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
             .filter(|policy| is_requested(number) && policy.id().is_some_and(is_used))
             .sorted_by_key(|policy| policy.name)
             .map(|policy| (format!("{number} {}", policy.name), number, Row::BuiltIn(policy)));
+
         let (entries, marker) = iam.paginate(
             own.chain(built_in),
             |(sort_key, ..)| sort_key.clone(),
             |(_, number, row)| (KINDS[number].1, render(iam, state, &row)),
         )?;
+
         let mut lists = [
             ("UserDetailList", vec![]),
             ("GroupDetailList", vec![]),
@@ -82,6 +87,7 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
             });
         Ok(answer.with_marker(marker))
     };
+
     iam.service.read(&iam.call, details).await
 }
 

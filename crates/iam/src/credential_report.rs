@@ -37,6 +37,7 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let report = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
+
         // There is no root user, but tools expect its line to come first.
         let created = state.account(account).map(|row| time(row.creation_date));
         let created = created.as_deref().unwrap_or("N/A");
@@ -44,6 +45,7 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
             "<root_account>,arn:aws:iam::{account}:root,{created},{NO_ROOT_PASSWORD},\
              {NO_ACCESS_KEY},{NO_ACCESS_KEY},{NO_CERTIFICATES}"
         );
+
         let mut lines = vec![HEADER.to_owned(), root];
         let users = state.iam_of(account, IamKind::User);
         lines.extend(users.map(|user| user_line(iam, state, user)));
@@ -51,6 +53,7 @@ pub(crate) async fn get(iam: &Iam) -> Result<ResponseValue, OperationError> {
             .with("ReportFormat", "text/csv")
             .with("GeneratedTime", iam.call.context.time))
     };
+
     iam.service.read(&iam.call, report).await
 }
 

@@ -124,9 +124,11 @@ impl Iam {
             row.filter(|row| kind != IamKind::Policy || row.path == path)
         };
         let absent = || format!("arn:aws:iam::{account}:{}{path}{name}", kind.as_str());
+
         let authorizer = authorizer.with_parameters(&self.parameters);
         let allowed = authorizer.iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
         let row = named(allowed.state());
+
         // Renaming or moving a resource also requires permission on its new ARN.
         if let Some(arn) = row.as_ref().and_then(|row| self.renamed_arn(row)) {
             authorizer.iam(account, |_| arn)?;
@@ -136,6 +138,7 @@ impl Iam {
                 .with_parameters(&stored_spellings)
                 .iam(account, |state| named(state).map_or_else(absent, |row| row.arn()))?;
         }
+
         Ok(AuthorizedTarget { allowed, row })
     }
 

@@ -117,6 +117,7 @@ impl Account<'_> {
                 .filter(|_| matches!(kind, IamKind::User | IamKind::Role)),
             ..IamResource::new(id(kind), account, "x", Timestamp(1), home())
         };
+
         let user = IamResource {
             groups: BTreeSet::from([id(IamKind::Group)]),
             ..row(IamKind::User, self.of_user)
@@ -146,6 +147,7 @@ impl Account<'_> {
         let group = row(IamKind::Group, self.of_group);
         let role = row(IamKind::Role, self.of_role);
         let provider = row(IamKind::Provider, &[]);
+
         let rows =
             [user, group, role, boundary, provider, requested].map(|row| Row::IamResource(Arc::new(row)));
         State::from_rows(rows.into_iter().chain([Row::AccessKey(Arc::new(access_key))]))
@@ -240,6 +242,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
         let nobody = Account::default;
         let user = |of_user| Account { of_user, ..nobody() };
         let role = |of_role| Account { of_role, ..nobody() };
+
         let (by_trusted, trusted) = match needs {
             Needs::TrustInToken => (CallerKind::Token, ("Federated", PROVIDER)),
             _ => (CallerKind::User, ("AWS", OWNER)),
@@ -250,6 +253,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
             trust(&["Allow"], trusted, "sts:Other"),
             trust(&["Allow"], ("AWS", "999999999999"), &name),
         ];
+
         for (account, by, by_policies, what) in [
             (nobody(), CallerKind::User, false, "nothing"),
             (user(&own), CallerKind::User, true, "an identity policy"),
@@ -358,6 +362,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                 "{name}: {what}, in its own account and in another"
             );
         }
+
         if matches!(needs, Needs::Trust | Needs::TrustInToken) {
             let under = |owner: &str, trust: &PolicyText| {
                 user(&all).allows((action, needs), by_trusted, owner, trust)
@@ -370,6 +375,7 @@ fn every_operation_of_iam_and_sts_obeys_every_kind_of_policy() {
                 );
             }
         }
+
         if needs == Needs::Trust {
             let names = trust(&["Allow"], ("AWS", id(IamKind::User).as_str()), &name);
             for (of_user, expected) in [

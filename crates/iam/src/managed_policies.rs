@@ -199,9 +199,11 @@ pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let scope = iam.form.one_of("Scope", &["All", "AWS", "Local"])?;
     let prefix = iam.form.path_prefix()?;
     let only_attached = iam.form.flag("OnlyAttached")?;
+
     let list = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| format!("arn:aws:iam::{account}:policy{prefix}"))?;
         let state = allowed.state();
+
         let is_wanted = |id: IamId| {
             let is_filtered = only_attached || !matches!(usage, Usage::Either);
             !is_filtered
@@ -225,6 +227,7 @@ pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
                 )
             })
             .sorted_by(|(one, _), (other, _)| one.cmp(other));
+
         iam.page(
             "Policies",
             own.merge_by(built_in, |(one, _), (other, _)| one <= other),
@@ -235,6 +238,7 @@ pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
             },
         )
     };
+
     iam.service.read(&iam.call, list).await
 }
 
@@ -257,6 +261,7 @@ pub(crate) async fn create_version(iam: &Iam) -> Result<ResponseValue, Operation
     let target = iam.target(IamKind::Policy)?;
     let document = iam.policy_document(MANAGED_POLICY_CHARS_MAX)?;
     let is_default = iam.form.flag("SetAsDefault")?;
+
     let edit = |_: &State, row: &mut IamResource| {
         if row.versions.len() >= POLICY_VERSIONS_MAX {
             let error = KmsError::LimitExceeded(format!(
@@ -265,6 +270,7 @@ pub(crate) async fn create_version(iam: &Iam) -> Result<ResponseValue, Operation
             ));
             return Err(OperationError::Caused(error, Cause::PolicyVersionLimit));
         }
+
         row.last_version += 1;
         let version = PolicyVersion {
             document: document.clone(),
@@ -277,6 +283,7 @@ pub(crate) async fn create_version(iam: &Iam) -> Result<ResponseValue, Operation
         Ok(())
     };
     let changed = iam.edit(target, edit).await?;
+
     let row = changed_row(&changed, target)?;
     let version = render_version(row.last_version, row.default_version, iam.call.context.time);
     Ok(ResponseValue::one("PolicyVersion", version))
@@ -358,12 +365,14 @@ pub(crate) async fn list_entities(iam: &Iam) -> Result<ResponseValue, OperationE
         "EntityFilter",
         &["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"],
     )?;
+
     let list = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(account, |_| arn.to_owned())?;
         let state = allowed.state();
         let policy =
             super::attached_policies::policy_with_arn(state, account, arn).ok_or_else(|| no_policy(arn))?;
         name_and_arn(state, &policy).ok_or_else(|| no_policy(arn))?;
+
         let entities = state
             .iam_referring_to(policy, account, iam.position()?.head().parse().ok())
             .filter(|row| usage.is_of(row, policy) && row.path.starts_with(prefix))
@@ -372,6 +381,7 @@ pub(crate) async fn list_entities(iam: &Iam) -> Result<ResponseValue, OperationE
             });
         let (entities, marker) =
             iam.paginate_with_default(ALL_ITEMS, entities, |row| row.id.to_string(), |row| row)?;
+
         let of = |kind: IamKind, name: &'static str, id: &'static str| -> Vec<ResponseValue> {
             let rows = entities.iter().filter(|row| row.kind() == kind);
             rows.map(|row| ResponseValue::one(name, row.name.as_str()).with(id, row.id.to_string()))
@@ -384,5 +394,6 @@ pub(crate) async fn list_entities(iam: &Iam) -> Result<ResponseValue, OperationE
                 .with_marker(marker),
         )
     };
+
     iam.service.read(&iam.call, list).await
 }

@@ -123,6 +123,7 @@ impl Iam {
         let items = self.form.number("MaxItems", (1, 1_000), default_items)?;
         let Position(after) = self.position()?;
         let markers = self.service.markers()?;
+
         let mut rows = rows.filter(|row| sort_key_of(row) > after).peekable();
         let mut last = None;
         let mut entries = Vec::new();
@@ -132,6 +133,7 @@ impl Iam {
             last = Some(sort_key_of(&row));
             entries.push(entry(row));
         }
+
         let marker = match last {
             Some(sort_key) if rows.peek().is_some() => Some(markers.sign(name, account, &sort_key)),
             _ => None,

@@ -51,6 +51,7 @@ pub(crate) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationE
         let allowed = authorizer.iam(account, |_| "*".to_owned())?;
         let state = allowed.state();
         let checker = PolicyChecker::new(state, &iam.call.context, IamOperation::ALL);
+
         let position = iam.position()?;
         let rows = HOLDER_KINDS
             .into_iter()
@@ -61,6 +62,7 @@ pub(crate) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationE
         let keys = state
             .keys_of(account, after)
             .map(|key| (format!("key {}", key.name.key_id), Holder::Key(key)));
+
         let (findings, marker) = iam.paginate(
             rows.chain(keys),
             |(sort_key, _)| sort_key.clone(),
@@ -73,6 +75,7 @@ pub(crate) async fn check_account(iam: &Iam) -> Result<ResponseValue, OperationE
         )?;
         Ok(ResponseValue::one("Findings", findings.concat()).with_marker(marker))
     };
+
     iam.service.read(&iam.call, check).await
 }
 

@@ -99,6 +99,7 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
         path: &path,
     };
     let description = iam.form.description()?.unwrap_or_default();
+
     let fill = |state: &State, row: &mut IamResource| {
         row.trust = Some(trust_policy(principal).into());
         row.session_seconds_max = roles::SESSION_SECONDS.0;
@@ -110,6 +111,7 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
         }
         Ok(())
     };
+
     let render = |state: &State, row: &IamResource| roles::render(state, row, false);
     match iam.create(target, Tags::new(), fill, render).await {
         Err(OperationError::Kms(KmsError::AlreadyExists(_))) => Err(invalid_input(format!(

@@ -95,6 +95,7 @@ async fn get_session_token(
     let seconds = form.number("DurationSeconds", USER_SECONDS, USER_SECONDS_DEFAULT)?;
     let token_chars_min = minimum_token_size(form)?;
     let id = AccessKeyId::temporary(service.keyring.random_bytes());
+
     let begin = |authorizer: &Authorizer<'_, StsOperation>| {
         let allowed = authorizer.caller()?;
         let state = allowed.state();
@@ -105,6 +106,7 @@ async fn get_session_token(
         let user = user.ok_or_else(|| {
             KmsError::AccessDenied("Cannot call GetSessionToken with session credentials".into())
         })?;
+
         let mut inherited = InheritedAttributes::default();
         inherited.add_origin(state, &call.context.caller);
         let session = Session {
@@ -124,6 +126,7 @@ async fn get_session_token(
         };
         Ok(issue(service, state, &session, token_chars_min)?.response)
     };
+
     service.read(call, begin).await
 }
 

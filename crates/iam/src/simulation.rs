@@ -40,6 +40,7 @@ impl Iam {
         if resources.is_empty() {
             resources.push("*");
         }
+
         let actions = self.form.list("ActionNames");
         if actions.is_empty() {
             self.form.required("ActionNames")?;
@@ -55,12 +56,14 @@ impl Iam {
             );
             return Err(KmsError::Validation(text).into());
         }
+
         let mut boundaries = self.documents("PermissionsBoundaryPolicyInputList")?;
         if boundaries.len() > 1 {
             return Err(invalid_input(
                 "PermissionsBoundaryPolicyInputList takes only one policy.",
             ));
         }
+
         let entries = self
             .form
             .structures("ContextEntries")
@@ -237,6 +240,7 @@ fn evaluate_all(
 ) -> Result<ResponseValue, OperationError> {
     let boundary = simulation.boundary.as_ref().or(own_boundary);
     let missing = missing_context(simulation, rights);
+
     let mut results = Vec::new();
     for action in &simulation.actions {
         for resource in &simulation.resources {
@@ -251,6 +255,7 @@ fn evaluate_all(
                 boundary,
             };
             let decision = rights.simulate(&request);
+
             let verdict = match decision.reason {
                 _ if decision.allowed => "allowed",
                 Reason::Denied(_) => "explicitDeny",
@@ -263,6 +268,7 @@ fn evaluate_all(
                     boundary_allows(iam, boundary, request),
                 )
             });
+
             let of_resource = (*resource != "*").then(|| {
                 vec![
                     ResponseValue::one("EvalResourceName", *resource)
@@ -285,6 +291,7 @@ fn evaluate_all(
             results.push(result);
         }
     }
+
     iam.page_in_order("EvaluationResults", results)
 }
 

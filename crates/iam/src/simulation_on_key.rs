@@ -40,21 +40,25 @@ pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, Oper
     let actions = requested_actions(&iam.form)?;
     let reference = key_reference("keyId", key, KeyForms::Any)?;
     let (mut given, pairs) = context_entries(iam)?;
+
     let reads_last_use = [Operation::DisableKey, Operation::ScheduleKeyDeletion].map(Action::Kms);
     if actions.iter().any(|action| reads_last_use.contains(action)) {
         given.unflushed_use = unflushed_use(iam, &reference).await?;
     }
+
     iam.read_principal(|authorizer, state, principal| {
         if principal.kind() == IamKind::Group {
             return Err(invalid(
                 "with KeyId, PolicySourceArn must name a user or role, because a group cannot make calls",
             ));
         }
+
         let key = authorizer.key_to_explain(&reference)?;
         let context = Context {
             caller: caller_as(state, principal, iam.call.context.time).map_err(invalid)?,
             ..iam.call.context.clone()
         };
+
         let results = actions.iter().map(|action| {
             let request = Request {
                 context: &context,
@@ -66,6 +70,7 @@ pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, Oper
                 grant: None,
             };
             let decision = evaluate(state, &request);
+
             let verdict = match (decision.verdict, decision.reasons.as_slice()) {
                 (Verdict::Allow, _) => "allowed",
                 (_, [Reason::Policies(kms_policy::Reason::Denied(_)) | Reason::Blocked]) => "explicitDeny",

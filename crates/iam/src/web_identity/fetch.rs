@@ -91,6 +91,7 @@ impl Fetcher {
         let (Some("https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
             return Err(format!("{url:?} does not begin with https://"));
         };
+
         let is_listed = || self.hosts.iter().any(|host| is_same_server(host, authority));
         let tls = match &self.tls {
             Some(tls) if is_listed() => tls,
@@ -100,12 +101,14 @@ impl Fetcher {
                 ));
             }
         };
+
         let endpoint = Endpoint::from_url(&uri, || Ok(tls.clone())).map_err(|error| error.to_string())?;
         let client = Client::new(endpoint.with_address_guard(is_allowed_address));
         let request = Request::get(uri.clone())
             .header(ACCEPT, MEDIA_TYPES)
             .body(Bytes::new())
             .map_err(|error| format!("{authority}: {error}"))?;
+
         let failed = |error: HttpError| {
             let reason = kms_text::printable(&error.to_string(), QUOTED_CHARACTERS_MAX);
             match error {
@@ -126,6 +129,7 @@ impl Fetcher {
             }
             status => return Err(format!("{url} returned {status}")),
         }
+
         let response = response.read(KEY_SET_BYTES_MAX).await.map_err(failed)?;
         Ok(response.into_body())
     }

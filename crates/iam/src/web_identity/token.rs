@@ -23,6 +23,7 @@ pub(super) fn identity(
 ) -> Result<WebIdentity, TokenError> {
     let missing = TokenError::missing_claim;
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
+
     let issuer = format!("https://{}", provider.name);
     if text("iss") != Some(&issuer) {
         return Err(TokenError::invalid(
@@ -32,6 +33,7 @@ pub(super) fn identity(
     let subject = text("sub").ok_or_else(|| missing("sub"))?;
     check_validity_period(claims, now)?;
     let client_id = matching_client_id(claims, provider)?.to_owned();
+
     let address = provider.name.to_lowercase();
     let mut known = condition_keys(claims, &address, trust_policy);
     // Conditions see the matching client id as `aud`, and the token's original audience as `oaud`.
@@ -39,6 +41,7 @@ pub(super) fn identity(
     if let Some(original) = original {
         known.insert(format!("{address}:oaud"), original);
     }
+
     Ok(WebIdentity {
         provider: provider
             .arn()
