@@ -133,6 +133,7 @@ impl AwsApi {
                 is_authenticated: false,
             };
         }
+
         let (mut parts, body) = request.into_parts();
         let request_id = request_id_of(&parts.headers);
         let arrival = self.arrival(&request_id, &parts, from, forwarded);
@@ -143,6 +144,7 @@ impl AwsApi {
             .execute(&arrival, &mut parts, body, &mut is_authenticated)
             .instrument(tracing::debug_span!("http", request_id))
             .await;
+
         let mut response = match outcome {
             Ok(Outcome::Local(body)) => {
                 let content_type = if sts::accepts_json(&parts) {
@@ -155,6 +157,7 @@ impl AwsApi {
             Ok(Outcome::Forwarded(response)) => response,
             Err(refusal) => self.respond_with_error(&arrival, parts.version, refusal).await,
         };
+
         if is_get {
             // Proxies may cache the response to a GET, and it can hold credentials.
             response
@@ -234,6 +237,7 @@ impl AwsApi {
             *is_authenticated = true;
             return Ok(Outcome::Local(session));
         }
+
         let (auth, scope) = self.parse_head(parts, protocol)?;
         let authenticator = scope
             .as_ref()
@@ -248,6 +252,7 @@ impl AwsApi {
             }
             key => key?,
         };
+
         let mut body = self.read_body(&parts.headers, body, &mut key).await?;
         let deadline = Instant::now() + CALL_DURATION_MAX;
         let authenticated =
@@ -268,6 +273,7 @@ impl AwsApi {
             };
             return Box::pin(router.run(&auth, incoming)).await;
         }
+
         self.service.record_use_by(&incoming.context, protocol.as_str());
         let response = match protocol {
             AwsService::Kms => {
@@ -360,11 +366,13 @@ impl AwsApi {
         let invocation = request::invocation_id(&signed.parts.headers);
         let is_change = operation.is_change();
         let account = incoming.context.caller.principal().account();
+
         if is_change {
             // The view used for authentication dates from the request's arrival. A change must be decided on
             // the newest state.
             incoming.timed_view = None;
         }
+
         let service = &*self.service;
         let call = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
             Ok(request_id) => incoming.call(operation, request_id),
@@ -373,12 +381,14 @@ impl AwsApi {
                 return Ok(rejecting.map(|error| Err(error.into())).boxed());
             }
         };
+
         if is_change {
             let request_id = call.request_id.as_ref();
             let now = self.authenticator.clock().now();
             self.replays
                 .admit(auth, account, request_id.map(RequestId::as_str), now)?;
         }
+
         Ok(match batch::named(&signed.parts.headers) {
             Some(name) => async move { batch::execute(service, name, call, &signed.body).await }.boxed(),
             None => kms::start(service, operation, call, &signed.body),

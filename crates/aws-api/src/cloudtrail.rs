@@ -114,16 +114,19 @@ impl AwsApi {
                 })?
             }
         };
+
         let alias_target = service
             .read(call, |authorizer| {
                 Ok(alias_target(authorizer.account()?.state(), account, &filter))
             })
             .await?;
         filter.resource = alias_target.or(filter.resource);
+
         // Search after the authorization and outside its closure. The records are on the nodes' disks, not in
         // the state, so the search need not be repeated if the authorization is.
         let limit = lookup.max_results.unwrap_or(EVENTS_MAX);
         let page = service.audit.search_region(&filter, &position, limit).await;
+
         let silent = page
             .silent
             .iter()
@@ -231,6 +234,7 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     } else {
         redact_for_owner(&mut event, &line.text, account)
     };
+
     let identity = event.user_identity.unwrap_or_default();
     let resources = event.resources.into_iter().map(|resource| EventResource {
         resource_type: resource.kind.into_owned(),

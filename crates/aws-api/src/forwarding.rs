@@ -251,6 +251,7 @@ impl ForwardedRequestHandler for AwsApi {
             let sender = forwarded
                 .from
                 .and_then(|from| from.region.parse::<RegionName>().ok());
+
             // The forwarding region should have rejected such an operation, but it is not trusted to.
             let accepts_plaintexts = || {
                 sender
@@ -263,6 +264,7 @@ impl ForwardedRequestHandler for AwsApi {
                     ..Default::default()
                 };
             }
+
             let protocol = request::protocol(&headers, forwarded.query.as_deref());
             let mut request = Request::new(Full::new(Bytes::from_owner(Zeroizing::new(forwarded.body))));
             *request.method_mut() = if forwarded.is_get {
@@ -275,6 +277,7 @@ impl ForwardedRequestHandler for AwsApi {
                 *request.uri_mut() = format!("/?{query}").parse::<Uri>().unwrap_or_default();
             }
             *request.headers_mut() = headers;
+
             let source = forwarded.source.parse();
             let source = source.unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
             let origin = ForwardedOrigin {
@@ -282,6 +285,7 @@ impl ForwardedRequestHandler for AwsApi {
             };
             let handled = self.respond(request, source, Some(origin)).await;
             let (parts, body) = handled.response.into_parts();
+
             let headers = parts.headers.iter().map(|(name, value)| HttpHeader {
                 name: name.to_string(),
                 value: value.as_bytes().to_vec(),

@@ -27,6 +27,7 @@ pub(crate) fn protocol(headers: &HeaderMap, query: Option<&str>) -> AwsService {
     });
     let has_action = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("Action=")));
     let is_query_protocol = (is_form || has_action) && !headers.contains_key(&TARGET);
+
     if is_query_protocol {
         let is_iam = scope_service(headers) == Some(AwsService::Iam.as_str());
         if is_iam { AwsService::Iam } else { AwsService::Sts }

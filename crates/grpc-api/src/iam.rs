@@ -38,16 +38,19 @@ pub(crate) async fn call(
             return Err(service.reject(call, error).await);
         }
     };
+
     let operation = IamOperation::named(&request.action).ok_or_else(|| {
         let name: String = request.action.chars().take(64).collect();
         KmsError::UnsupportedOperation(format!(
             "{name:?} is not an IAM operation that this service supports."
         ))
     })?;
+
     let form = Form::new(request.parameters);
     let mut form = form.check_names().map(|()| form);
     let request_id = request_id(&headers, &mut form);
     let call = new_call(&service, operation, peer, request_id, &headers);
+
     let execute = |call, form| Iam::execute(Arc::clone(&service), call, form);
     let output = service.handle(call, form, execute).await?;
     let json = output.to_json().to_string();

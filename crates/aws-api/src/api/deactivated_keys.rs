@@ -39,11 +39,13 @@ impl AwsApi {
         let known = authenticator
             .verify_caller(parts, body.bytes.clone(), auth, key)
             .ok()?;
+
         // A revoked secret must not be enough to flood the trail.
         let may_record = self.failed_tokens.allows_another(arrival.from.ip());
         if !may_record {
             return None;
         }
+
         let headers = &known.signed.parts.headers;
         let incoming = AuthenticatedRequest {
             context: self.service.context(
@@ -57,6 +59,7 @@ impl AwsApi {
             read_at: None,
             routing: None,
         };
+
         match auth.service {
             AwsService::Kms => {
                 let operation = request::operation(headers).ok()?;

@@ -115,6 +115,7 @@ impl AwsApi {
         let request_id = incoming.request_id;
         let operation = IamOperation::named(&parsed.action)
             .ok_or_else(|| query::unknown_action(AwsService::Iam, parsed.action.clone()))?;
+
         let invocation = request::invocation_id(&signed.parts.headers);
         let invocation = match RequestId::from_header(invocation.map(HeaderValue::as_bytes)) {
             Ok(invocation) => invocation,
@@ -123,6 +124,7 @@ impl AwsApi {
                 return Err(self.service.reject(call, error.into()).await.into());
             }
         };
+
         if operation.is_change() {
             incoming.timed_view = None;
             let account = incoming.context.caller.principal().account();
@@ -130,6 +132,7 @@ impl AwsApi {
             self.replays
                 .admit(auth, account, invocation.as_ref().map(RequestId::as_str), now)?;
         }
+
         let call = incoming.call(operation, invocation);
         let home = home_region::destination(&self.authenticator.node().view().state, &call);
         if let Some((forwarder, home)) = arrival.forwarder.zip(home) {
@@ -139,11 +142,13 @@ impl AwsApi {
                 .await
                 .map(Outcome::Forwarded);
         }
+
         let execute = async |call, form| Iam::execute(Arc::clone(&self.service), call, form).await;
         let output = self
             .service
             .handle(call, Ok(Form::new(parsed.parameters)), execute)
             .await?;
+
         let body = if sts::is_from_kmsctl(signed.parts) {
             output.to_json().to_string()
         } else {

@@ -88,6 +88,7 @@ impl Router<'_> {
         };
         let region = addressed.authenticator.region();
         let is_partner = incoming.context.addressed_region.is_some();
+
         if auth.service == AwsService::Sts {
             return self.stand_in(auth, incoming, region).await;
         }
@@ -101,6 +102,7 @@ impl Router<'_> {
                  region's own endpoint."
             )));
         }
+
         // A lost region may still respond, but its state is out of date.
         let is_lost = is_partner && self.api.authenticator.node().view().state.is_lost(region);
         if !is_lost && let Some(forwarder) = self.forwarder {
@@ -136,9 +138,11 @@ impl Router<'_> {
             );
             with_alternatives(OperationError::Timeout(text), operation.is_change()).into()
         };
+
         if !manages_linked_key(operation) {
             return Err(unserved());
         }
+
         if self.forwarder.is_some() {
             self.api.balancing.readiness.record_standing_in(region);
         }
@@ -173,6 +177,7 @@ impl Router<'_> {
         let may_forward_secrets =
             || may_forward && service.stand_in.forward_plaintexts && service.replication.may_reach(region);
         let has_plaintext = has_plaintext(&self.signed.parts.headers);
+
         let prefers_addressed = match auth.service {
             // This region would issue a guest session, which cannot use single-Region keys.
             AwsService::Sts => may_forward_secrets(),
@@ -184,8 +189,10 @@ impl Router<'_> {
                 return Ok(outcome);
             }
         }
+
         self.api.balancing.readiness.record_standing_in(region);
         let (result, routing) = self.run_here(auth, incoming).await;
+
         if has_plaintext && routing.needs_addressed_region() && may_forward_secrets() {
             let time_left = deadline.saturating_duration_since(Instant::now());
             let forwarded = self.try_addressed(time_left).await;
@@ -193,6 +200,7 @@ impl Router<'_> {
                 return Ok(outcome);
             }
         }
+
         result.map(Outcome::Local).map_err(|refusal| match refusal {
             Refusal::Operation(error) => service.error_for_caller(Some(region), error).into(),
             other => other,

@@ -64,6 +64,7 @@ impl AwsApi {
         let parsed = request::parameters(AwsService::Sts, parts, &body.bytes)?;
         // Release the body's memory quota before any wait for a provider.
         drop(body);
+
         if parsed.action != WITH_WEB_IDENTITY.0 {
             return Err(Refusal::Unsigned);
         }

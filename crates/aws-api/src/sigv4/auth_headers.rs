@@ -96,6 +96,7 @@ pub(crate) fn parse_auth_headers(
             .map_err(|_| incomplete("The 'Authorization' header is not ASCII."))?,
         (Some(_), Some(_)) => return Err(repeated("authorization")),
     };
+
     // Search for repeated names only if some header is repeated.
     if headers.len() != headers.keys_len()
         && let Some(name) = AT_MOST_ONCE
@@ -107,10 +108,12 @@ pub(crate) fn parse_auth_headers(
     if !headers.contains_key(HOST) {
         return Err(incomplete("The request has no 'Host' header."));
     }
+
     let parameters = Parameters::read(authorization)?;
     let date = signed_date(headers)?;
     let signed_at = signing_time::parse(date).ok_or_else(|| malformed_date(date))?;
     signing_time::check_clock_skew(signed_at, presigned, now)?;
+
     let access_key = access_key_in_scope(parameters.credential, service, region, date)?;
     let session_token = headers
         .get(&SECURITY_TOKEN)
@@ -119,6 +122,7 @@ pub(crate) fn parse_auth_headers(
     if access_key.is_temporary() != session_token.is_some() {
         return Err(Refusal::UnknownClient);
     }
+
     Ok(AuthHeaders {
         access_key,
         session_token: session_token.map(str::to_owned),
@@ -160,6 +164,7 @@ impl<'a> Parameters<'a> {
                 echo(algorithm)
             )));
         }
+
         let mut credential = None;
         let mut signed_headers = None;
         let mut signature = None;
@@ -188,6 +193,7 @@ impl<'a> Parameters<'a> {
                 )));
             }
         }
+
         match (credential, signed_headers, signature) {
             (Some(credential), Some(signed_headers), Some(signature)) => Ok(Self {
                 credential,

@@ -43,6 +43,7 @@ impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
         let mut request_line = lines.next()?.split(' ');
         let method = request_line.next()?;
         let target = request_line.next()?;
+
         let mut headers: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (index, line) in lines.take_while(|line| !line.is_empty()).enumerate() {
             let (name, value) = line.split_once(':')?;
@@ -53,6 +54,7 @@ impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
             }
             headers.entry(name).or_default().push(value.trim());
         }
+
         let first = |name: &str| headers.get(name)?.first().copied();
         let authorization = first("authorization")?;
         let parameters = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?;
@@ -62,6 +64,7 @@ impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
                 .filter_map(|part| part.trim().split_once('='));
             given.find(|(given, _)| *given == name).map(|(_, value)| value)
         };
+
         let mut scope = parameter("Credential")?.split('/');
         let access_key = scope.next()?.parse().ok()?;
         let date = scope.next()?;
@@ -73,6 +76,7 @@ impl<'a> SignedRequest<'a> for PresentedRequest<'a> {
         if scope_end != (Some("aws4_request"), None) || !sent.starts_with(date) {
             return None;
         }
+
         Some(Self {
             method,
             target,

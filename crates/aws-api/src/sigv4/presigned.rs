@@ -46,6 +46,7 @@ impl Presigned {
         if request.action != GET_CALLER_IDENTITY {
             return Ok(());
         }
+
         let invalid =
             |name: &str| Refusal::Incomplete(format!("The presigned request has no valid '{name}'."));
         let required = |name: &str| request.parameters.get(name).ok_or_else(|| invalid(name));
@@ -61,6 +62,7 @@ impl Presigned {
             Some(Ok(seconds)) => LIFETIME_S_MAX.min(seconds),
             Some(Err(_)) => return Err(invalid("X-Amz-Expires")),
         };
+
         let token = request.parameters.get("X-Amz-Security-Token");
         let headers = [
             (AUTHORIZATION, &authorization),
@@ -78,6 +80,7 @@ impl Presigned {
             }
             parts.headers.insert(name, value);
         }
+
         let signed: Vec<&str> = query
             .split('&')
             .filter(|pair| !pair.starts_with(SIGNATURE))
@@ -86,6 +89,7 @@ impl Presigned {
             signed_query: signed.join("&"),
             lifetime_ms: lifetime_s * 1_000,
         });
+
         // The operation has no parameters. SDKs move their headers into the query string, where they stay signed.
         parts.uri = match parts.uri.authority() {
             Some(host) => format!("https://{host}/?Action={GET_CALLER_IDENTITY}"),
