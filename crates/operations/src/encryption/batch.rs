@@ -82,6 +82,7 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
             return Err(service.reject(call, error).await);
         }
     };
+
     let items = request.take_items();
     let count = items.len();
     // A request with too many items can occupy megabytes. This frees them before the audit write.
@@ -91,6 +92,7 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
         items: checked.is_ok().then_some(count),
     });
     let call = call.with_request(&request);
+
     let request: Arc<dyn BatchRequest> = Arc::new(request);
     let shared = SingleRequest {
         batch: Arc::clone(&request),
@@ -104,9 +106,11 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
         .await;
         Ok(run_items(service, &call, &request, items).await)
     };
+
     let addressed = call.context.addressed_region.clone();
     let routing = call.routing.clone();
     let finished = service.handle(call, Ok(shared), execute).await?;
+
     Ok(finished.result?.into_results(|error| {
         if let Some(routing) = &routing {
             routing.record_error(&error);

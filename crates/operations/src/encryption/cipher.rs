@@ -118,6 +118,7 @@ fn symmetric_decryption_key(
         Some(text) => Some(authorizer.key(request.key_member, text, KeyForms::Any)?),
         None => authorize_identified(service, authorizer, request)?,
     };
+
     let previous = match &named {
         Some(key) => previous_key(service, authorizer.call(), key, request)?,
         None => None,
@@ -130,6 +131,7 @@ fn symmetric_decryption_key(
             previous,
         )));
     }
+
     let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
     let key = match (named, header) {
         (Some(key), Some(header)) if key.name().key_id != header.key_id => {
@@ -144,11 +146,13 @@ fn symmetric_decryption_key(
         (None, Some(header)) => named_by_ciphertext(authorizer, &header)?,
         (None, None) => return Err(KmsError::InvalidCiphertext.into()),
     };
+
     // Probably an RSA ciphertext, for which the caller must specify the algorithm.
     let needs_algorithm = header.is_none() && key.row().spec.is_rsa();
     if needs_algorithm && key.row().usage == KeyUsage::EncryptDecrypt {
         return Err(KmsError::InvalidCiphertext.into());
     }
+
     let key = key.into_usable_with(request.algorithm)?;
     let header = header.ok_or(KmsError::InvalidCiphertext)?;
     load_key(

@@ -59,6 +59,7 @@ async fn generate_pair(
     if !spec.is_rsa() {
         return Ok(generate()?);
     }
+
     let pool = service.generation.select(spec == DataKeyPairSpec::Rsa2048);
     service
         .late_pairs

@@ -27,6 +27,7 @@ pub(crate) async fn decrypt(
         request.encryption_algorithm.as_deref(),
         &context,
     )?;
+
     if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
         let key_id = named_key("KeyId", request.key_id.as_deref())?;
         let authorize = |authorizer: &Authorizer<'_>| {
@@ -39,6 +40,7 @@ pub(crate) async fn decrypt(
             .await?;
         return Err(KmsError::DryRun.into());
     }
+
     let ciphertext = ciphertext_parameter(request.ciphertext_blob.as_deref())?;
     let input = DecryptionInput {
         ciphertext,
@@ -49,6 +51,7 @@ pub(crate) async fn decrypt(
         key_id: request.key_id.as_deref(),
     };
     identify_single_key(service, call, &input).await?;
+
     let decrypted = service.read_then_run(
         call,
         |authorizer| decryption_key(service, authorizer, &input),
@@ -63,6 +66,7 @@ pub(crate) async fn decrypt(
         },
     );
     let (key, plaintext) = decrypted.await?;
+
     service.record_key_use(call, key.key);
     Ok(v1::DecryptResponse {
         key_material_id: key.material_id(),

@@ -23,6 +23,7 @@ pub(crate) async fn encrypt(
         request.encryption_algorithm.as_deref(),
         &context,
     )?;
+
     let target = EncryptionTarget {
         key_id: &request.key_id,
         algorithm,
@@ -36,6 +37,7 @@ pub(crate) async fn encrypt(
         |key| async move { Ok((encrypt_bytes(service, call, &key, plaintext, dry_run).await?, key)) },
     );
     let (ciphertext_blob, key) = encrypted.await?;
+
     service.record_key_use(call, key.key);
     Ok(v1::EncryptResponse {
         ciphertext_blob,

@@ -136,6 +136,7 @@ pub(super) fn load_key(
     let key_name = key.name();
     let key_arn = key.arn().to_text();
     let origin = key.row().origin;
+
     let (name, holder) = if origin == KeyOrigin::AwsCloudHsm {
         let Some(row) = key.state().material(&key_name, &id) else {
             return unknown(key);
@@ -158,6 +159,7 @@ pub(super) fn load_key(
         };
         (name, holder)
     };
+
     Ok(Ok(EncryptionKey {
         key: key_name,
         key_arn,

@@ -42,6 +42,7 @@ pub(crate) async fn re_encrypt(
         algorithm: to,
         context: &destination_context,
     };
+
     if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
         let source = EncryptionTarget {
             key_id: named_key("SourceKeyId", request.source_key_id.as_deref())?,
@@ -53,6 +54,7 @@ pub(crate) async fn re_encrypt(
             .await?;
         return Err(KmsError::DryRun.into());
     }
+
     let ciphertext = ciphertext_parameter(request.ciphertext_blob.as_deref())?;
     let input = DecryptionInput {
         ciphertext,
@@ -62,6 +64,7 @@ pub(crate) async fn re_encrypt(
         key_member: "sourceKeyId",
         key_id: request.source_key_id.as_deref(),
     };
+
     let dry_run = request.dry_run;
     identify_single_key(service, call, &input).await?;
     let re_encrypted = service.read_then_run(
@@ -76,6 +79,7 @@ pub(crate) async fn re_encrypt(
         },
     );
     let (ciphertext_blob, source, destination) = re_encrypted.await?;
+
     for key in [source.key, destination.key] {
         service.record_key_use(call, key);
     }

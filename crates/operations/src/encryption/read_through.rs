@@ -214,6 +214,7 @@ pub(super) fn previous_key(
     if !is_adopted(key) || is_own() {
         return Ok(None);
     }
+
     let Some(previous) = service.previous_kms(call, key.name().account) else {
         return cannot_read_through(call);
     };

@@ -40,6 +40,7 @@ pub(crate) async fn create_grant(
     let operations = operations(&request.operations)?;
     let limits = constraint_of(request.constraints.as_ref())?;
     let name = grant_name(&request)?;
+
     let id = GrantId(service.keyring.random_bytes());
     let now = service.clock.now();
     // Set this key here as well, because no grant can be built to supply it if the grantee does not
@@ -48,6 +49,7 @@ pub(crate) async fn create_grant(
     if let Some(limits) = &limits {
         parameters.add("kms:grantconstrainttype", Parameter::type_of(limits));
     }
+
     let grant_on = |state: &State, key| -> Result<Grant, OperationError> {
         let retiring = request.retiring_principal.as_deref();
         Ok(Grant {
@@ -62,6 +64,7 @@ pub(crate) async fn create_grant(
             constraint: limits.clone(),
         })
     };
+
     let changed = service
         .change(
             call,
@@ -81,6 +84,7 @@ pub(crate) async fn create_grant(
             },
         )
         .await?;
+
     let Reply::GrantCreated { id } = changed.reply else {
         return Err(KmsError::Internal("unexpected reply to CreateGrant".into()).into());
     };
@@ -122,6 +126,7 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
         return Ok(None);
     };
     reject_service_member("SourceArn", given.source_arn.as_ref())?;
+
     let equals = &given.encryption_context_equals;
     let subset = &given.encryption_context_subset;
     let (is_subset, context) = match (equals.is_empty(), subset.is_empty()) {
@@ -134,6 +139,7 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
             ));
         }
     };
+
     if context.len() > GRANT_CONSTRAINT_PAIRS_MAX || context.keys().any(String::is_empty) {
         return Err(KmsError::Validation(format!(
             "A grant constraint can have at most {GRANT_CONSTRAINT_PAIRS_MAX} pairs, each with a non-empty key."
@@ -145,6 +151,7 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
             "The keys and values of a grant constraint can total at most {CONSTRAINT_BYTES_MAX} bytes."
         )));
     }
+
     Ok(Some(GrantConstraint {
         is_subset,
         context: context.clone(),
@@ -156,12 +163,14 @@ fn constraint_of(given: Option<&v1::GrantConstraints>) -> Result<Option<GrantCon
 fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError> {
     text_within("granteePrincipal", arn, 1, 256)?;
     let unknown = || OperationError::from(KmsError::InvalidArn(arn.chars().take(256).collect()));
+
     if let Some(session) = SessionArn::of(arn) {
         let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
         let is_name = (2..=64).contains(&session.name.len()) && session.name.bytes().all(is_of_name);
         if !is_name {
             return Err(unknown());
         }
+
         let arn = stored_session_arn(state, arn).ok_or_else(unknown)?;
         if !state.has_level(SESSION_GRANTS_LEVEL) {
             let text = format!(
@@ -173,6 +182,7 @@ fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError>
         // With the role's id in `id`, the grant would apply to all of the role's sessions.
         return Ok(GrantPrincipal { arn, id: None });
     }
+
     let id = match arn.strip_prefix("arn:aws:iam::") {
         Some(rest) if rest.ends_with(":root") => {
             rest.trim_end_matches(":root")

@@ -23,12 +23,14 @@ pub(crate) async fn list_grants(
     let listing = Listing::new("ListGrants", call.account(), request.limit, 50, 1_000)?;
     let after: Option<GrantId> = service.position(&listing, request.marker.as_deref())?;
     let wanted = request.grant_id.as_deref().map(grant_id).transpose()?;
+
     service
         .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let state = key.state();
             let name = key.name();
             let region = region_of(state)?;
+
             let grants = match wanted {
                 Some(id) => {
                     let is_after_marker = Some(id) > after;
@@ -50,6 +52,7 @@ pub(crate) async fn list_grants(
                 |grant| grant.id.to_string(),
                 |grant| entry(state, region, grant),
             )?;
+
             Ok(v1::ListGrantsResponse {
                 truncated: page.next_marker.is_some(),
                 grants: page.entries,

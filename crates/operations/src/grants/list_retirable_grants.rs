@@ -26,16 +26,19 @@ pub(crate) async fn list_retirable_grants(
     )?;
     let arn = &request.retiring_principal;
     text_within("retiringPrincipal", arn, 1, 256)?;
+
     let listing = Listing::new("ListRetirableGrants", call.account(), request.limit, 50, 1_000)?;
     let after: Option<String> = service.position(&listing, request.marker.as_deref())?;
     let after = after
         .map(|position| key_and_id(&position).ok_or(KmsError::InvalidMarker))
         .transpose()?;
+
     service
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
+
             let row = find_principal(state, arn).filter(|row| row.account == call.account());
             let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
             let is_own_session =
@@ -50,6 +53,7 @@ pub(crate) async fn list_retirable_grants(
                 .or(account)
                 .or(session)
                 .unwrap_or_default();
+
             let page = service.page(
                 &listing,
                 state.grants_retirable_by(&named, after),

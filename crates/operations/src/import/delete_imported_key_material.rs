@@ -16,6 +16,7 @@ pub(crate) async fn delete_imported_key_material(
     request: v1::DeleteImportedKeyMaterialRequest,
 ) -> Result<v1::DeleteImportedKeyMaterialResponse, OperationError> {
     let named = material_id(request.key_material_id.as_deref())?;
+
     let changed = service
         .change(
             call,
@@ -27,6 +28,7 @@ pub(crate) async fn delete_imported_key_material(
                 key.state().check_fence()?;
                 key.check_state()?;
                 symmetric_only("KeyMaterialId", named.is_some(), key)?;
+
                 let command = DeleteImportedKeyMaterial {
                     key: key.name(),
                     material_id: named,
@@ -35,6 +37,7 @@ pub(crate) async fn delete_imported_key_material(
             },
         )
         .await?;
+
     let key = &changed.allowed;
     let Reply::KeyMaterialDeleted { material_id } = changed.reply else {
         let text = "unexpected reply to DeleteImportedKeyMaterial";

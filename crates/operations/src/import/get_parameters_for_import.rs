@@ -23,6 +23,7 @@ pub(crate) async fn get_parameters_for_import(
 ) -> Result<v1::GetParametersForImportResponse, OperationError> {
     let algorithm = wrapping_algorithm(&request.wrapping_algorithm)?;
     let spec = wrapping_key_spec(&request.wrapping_key_spec)?;
+
     let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
     let check = |key: &AuthorizedKey| {
         key.check_state()?;
@@ -32,12 +33,14 @@ pub(crate) async fn get_parameters_for_import(
     service
         .read(call, |authorizer| Ok(check(&authorize(authorizer)?)?))
         .await?;
+
     let pool = service.generation.select(spec == WrappingKeySpec::Rsa2048);
     let pair = service.spare_pairs.take(call, pool, spec).await?;
     let token = ImportToken {
         id: ImportTokenId(service.keyring.random_bytes()),
         expires: service.clock.now().plus_ms(IMPORT_TOKEN_VALIDITY_MS),
     };
+
     // Only this call holds the public key, so a retry cannot reuse the stored reply of an earlier
     // attempt. Each attempt gets its own parameters.
     let once = unique_request_key(call, &request);
@@ -49,6 +52,7 @@ pub(crate) async fn get_parameters_for_import(
                     .keyring
                     .wrap_import_key(key.state(), &key.name(), &token.id, &pair)?;
             let wrapping_key = private_wrapped.wrapping_key;
+
             let parameters = ImportParameters {
                 id: token.id,
                 key: key.name(),
@@ -66,6 +70,7 @@ pub(crate) async fn get_parameters_for_import(
             Ok(decided.wrapped_under(wrapping_key))
         })
         .await?;
+
     let key = &changed.allowed;
     let region = changed.state().region().ok_or_else(|| {
         OperationError::Unknown("the region is missing from the state after the change".into())

@@ -57,6 +57,7 @@ pub(crate) async fn import_key_material(
     let options = parse_import(service, &request)?;
     let new_id = MaterialId(service.keyring.random_bytes());
     let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
+
     // Unwrapping and validating the material is expensive, especially for RSA. Do it once, after
     // authorization and outside the retry loop.
     let found = service
@@ -69,6 +70,7 @@ pub(crate) async fn import_key_material(
         })
         .await?;
     let material = unwrap_import(service, call, found, &request.encrypted_key_material).await?;
+
     let changed = service
         .change(call, &request, authorize, |key| {
             options.check(key)?;
@@ -76,6 +78,7 @@ pub(crate) async fn import_key_material(
             decide_import(service, key, row.id, &material, new_id, &options)
         })
         .await?;
+
     let key = &changed.allowed;
     let Reply::KeyMaterialImported { material_id } = changed.reply else {
         let text = "unexpected reply to ImportKeyMaterial";
@@ -173,6 +176,7 @@ fn decide_import(
         ))
         .into());
     }
+
     let matched = find_matching_material(service, state, row, material)?;
     if options.material_id.is_some() && options.material_id != matched {
         return Err(KmsError::IncorrectKeyMaterial(
@@ -180,6 +184,7 @@ fn decide_import(
         )
         .into());
     }
+
     let material_id = matched.unwrap_or(new_id);
     let name = material_name(row, material_id);
     let wrapped = service
@@ -188,6 +193,7 @@ fn decide_import(
     let commitment = service
         .keyring
         .wrap_commitment(state, row, material_id, &material.commitment(&name))?;
+
     let nothing_imported = state.materials_of(key.name(), 0).next().is_none();
     let default = if nothing_imported {
         ImportType::New

@@ -31,6 +31,7 @@ pub(crate) async fn create_custom_key_store(
     )?;
     let credential = secrets.credential()?;
     let (backend, secret) = parse(&request, &secrets, credential.as_ref())?;
+
     let account = call.account();
     let id = KeyStoreId::from_random(service.keyring.random_bytes());
     let command = |state: &State| {
@@ -45,6 +46,7 @@ pub(crate) async fn create_custom_key_store(
             secret,
         })))
     };
+
     let key = request_key(call, &request);
     let is_new = service
         .read(call, |authorizer| {
@@ -53,6 +55,7 @@ pub(crate) async fn create_custom_key_store(
             if state.cached_reply(call.principal(), &key).is_some() {
                 return Ok(false);
             }
+
             check_level(state)?;
             // This comes first, so that an account learns nothing about a cluster that it may not use.
             if let Backend::Hsm(hsm) = &backend {
@@ -64,6 +67,7 @@ pub(crate) async fn create_custom_key_store(
             check_acceptable(state, command(state)?).map(|()| true)
         })
         .await?;
+
     if is_new
         && let Backend::Proxy(proxy) = &backend
         && let Some(credential) = &credential
@@ -73,6 +77,7 @@ pub(crate) async fn create_custom_key_store(
             .check_proxy(call, &proxy.uri_endpoint, &proxy.uri_path, credential)
             .await?;
     }
+
     let changed = service.change_as(
         call,
         key,
@@ -180,6 +185,7 @@ fn parse_proxy(
         ("KeyStorePassword", request.key_store_password.is_some()),
     ];
     reject_members(TYPE, &others)?;
+
     let connectivity = required(
         TYPE,
         "XksProxyConnectivity",
@@ -188,6 +194,7 @@ fn parse_proxy(
     let names_vpc_service = request.xks_proxy_vpc_endpoint_service_name.is_some()
         || request.xks_proxy_vpc_endpoint_service_owner.is_some();
     check_connectivity(Some(connectivity), names_vpc_service)?;
+
     let uri_endpoint = required(
         TYPE,
         "XksProxyUriEndpoint",
@@ -196,6 +203,7 @@ fn parse_proxy(
     let uri_path = required(TYPE, "XksProxyUriPath", request.xks_proxy_uri_path.clone())?;
     check_uri_endpoint(&uri_endpoint)?;
     check_uri_path(&uri_path)?;
+
     Ok(ProxyBackend {
         uri_endpoint,
         uri_path,

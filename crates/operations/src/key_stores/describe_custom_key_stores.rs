@@ -25,12 +25,15 @@ pub(crate) async fn describe_custom_key_stores(
         let text = "You cannot specify CustomKeyStoreId and CustomKeyStoreName in the same request.";
         return Err(KmsError::Validation(text.into()).into());
     }
+
     let listing = Listing::new("DescribeCustomKeyStores", account, request.limit, 100, 1_000)?;
     let after: Option<KeyStoreId> = service.position(&listing, request.marker.as_deref())?;
+
     service
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
+
             let mut stores = state.key_stores_of(account);
             let selected = match (id, name) {
                 (Some(id), _) => vec![state.resolve_key_store(account, id)?],
@@ -41,6 +44,7 @@ pub(crate) async fn describe_custom_key_stores(
                 ],
                 (None, None) => stores.collect(),
             };
+
             let page = service.page(
                 &listing,
                 selected.into_iter().filter(|store| Some(store.id) > after),

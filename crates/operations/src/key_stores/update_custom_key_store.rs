@@ -40,6 +40,7 @@ pub(crate) async fn update_custom_key_store(
         credential: secrets.credential()?,
     };
     update.validate()?;
+
     let key = request_key(call, &request);
     let (state, store, is_repeated) = service
         .read(call, |authorizer| {
@@ -53,6 +54,7 @@ pub(crate) async fn update_custom_key_store(
     if !is_repeated {
         check_update(service, call, &state, &store, &update).await?;
     }
+
     // The command names the revision that was checked, so a concurrent change is never overwritten.
     let changed = service.change_as(
         call,
@@ -144,10 +146,12 @@ impl Update<'_> {
             .xks_proxy_uri_path
             .as_deref()
             .map_or(Ok(()), check_uri_path)?;
+
         // AWS documents an empty service name as the way to remove it.
         let names_vpc_service = !request.xks_proxy_vpc_endpoint_service_name().is_empty()
             || request.xks_proxy_vpc_endpoint_service_owner.is_some();
         check_connectivity(request.xks_proxy_connectivity.as_deref(), names_vpc_service)?;
+
         let mut members = self.hsm_members().into_iter().chain(self.proxy_members());
         let changes_something = name.is_some() || members.any(|(_, is_present)| is_present);
         if !changes_something {

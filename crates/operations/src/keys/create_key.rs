@@ -40,6 +40,7 @@ pub(crate) async fn create_key(
 ) -> Result<v1::CreateKeyResponse, OperationError> {
     let account = call.account();
     let options = parse(&request, service.stores_sessions_by_id())?;
+
     let random = service.keyring.random_bytes::<16>();
     let key_id = if options.multi_region {
         KeyId::multi_region(random)
@@ -47,6 +48,7 @@ pub(crate) async fn create_key(
         KeyId::uuid(uuid_v4(random))
     };
     let name = KeyName { account, key_id };
+
     let changed = match request.custom_key_store_id {
         Some(_) => Box::pin(create_key_in_store(service, call, &request, name, &options)).await?,
         None => create_ordinary_key(service, call, &request, name, &options).await?,
@@ -54,6 +56,7 @@ pub(crate) async fn create_key(
     let Reply::KeyCreated { key_id } = changed.reply else {
         return Err(KmsError::Internal("unexpected reply to CreateKey".into()).into());
     };
+
     let state = changed.state();
     let arn = KeyArn {
         region: region_of(state)?.clone(),
@@ -204,6 +207,7 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
         None => KeyOrigin::AwsKms,
         Some(text) => one_of("origin", text, KeyOrigin::ALL, KeyOrigin::as_str)?,
     };
+
     in_store::check_store_members(request, origin)?;
     if !spec.usages().contains(&usage) {
         return Err(
@@ -211,6 +215,7 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
         );
     }
     check_origin(spec, origin)?;
+
     let description = request.description.clone().unwrap_or_default();
     text_within("description", &description, 0, DESCRIPTION_CHARS_MAX)?;
     Ok(KeyOptions {

@@ -27,9 +27,11 @@ pub(crate) async fn list_keys(
         }
     }
     let own_keys = request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
+
     if request.search.is_some() {
         return Box::pin(search::search_keys(service, call, request, own_keys)).await;
     }
+
     let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
     let after: Option<KeyId> = service.position(&listing, request.marker.as_deref())?;
     service
@@ -37,6 +39,7 @@ pub(crate) async fn list_keys(
             let allowed = authorizer.account()?;
             let state = allowed.state();
             let region = region_of(state)?;
+
             let page = service.page(
                 &listing,
                 state
@@ -56,6 +59,7 @@ pub(crate) async fn list_keys(
                     }
                 },
             )?;
+
             Ok(v1::ListKeysResponse {
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,

@@ -37,6 +37,7 @@ pub(crate) async fn replicate_key(
     let stored_text =
         |key: &AuthorizedKey| stored_or_default(policy.as_ref(), key.state(), key.name().account);
     let tags = tags_from_list(&tags(request.tags.clone())?)?;
+
     let incarnation = Incarnation(service.keyring.random_bytes::<16>());
     let created = service.clock.now();
     let replicate = |key: &AuthorizedKey| -> Result<Command, KmsError> {
@@ -50,6 +51,7 @@ pub(crate) async fn replicate_key(
             tags: tags.clone(),
         })))
     };
+
     let replica_context = Context {
         region: region.clone(),
         ..call.context.clone()
@@ -61,6 +63,7 @@ pub(crate) async fn replicate_key(
             |authorizer| {
                 let authorizer = authorizer.with_tags(&tags);
                 let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
+
                 let mut parameters = call.parameters.clone();
                 parameters.add_replica_of(key.row());
                 // Authorize CreateKey here on behalf of the replica region, which has the same users and
@@ -74,6 +77,7 @@ pub(crate) async fn replicate_key(
                         .for_action(Operation::TagResource)
                         .new_key(key.name())?;
                 }
+
                 let bypass = request.bypass_policy_lockout_safety_check;
                 in_replica_region.check_lockout(
                     &Resource::AbsentKey(key.name()),
@@ -85,6 +89,7 @@ pub(crate) async fn replicate_key(
             |key| Ok(key.to_change(replicate(key)?)),
         )
         .await?;
+
     let state = await_replica(service, call, &changed, &region).await?;
 
     let arn = changed.allowed.arn();

@@ -20,6 +20,7 @@ pub(crate) async fn update_primary_region(
     request: v1::UpdatePrimaryRegionRequest,
 ) -> Result<v1::UpdatePrimaryRegionResponse, OperationError> {
     let target = region_name("primaryRegion", &request.primary_region)?;
+
     let changed = service
         .change(
             call,
@@ -32,6 +33,7 @@ pub(crate) async fn update_primary_region(
                     let primary = copy.epoch.region.clone();
                     return Err(OperationError::NotPrimary(key.arn().clone(), primary));
                 }
+
                 let (from, to) = key.state().next_epoch(key.row(), key.arn(), &target)?;
                 let proof = service
                     .keyring
@@ -45,6 +47,7 @@ pub(crate) async fn update_primary_region(
             },
         )
         .await?;
+
     let name = changed.allowed.name();
     let arn = changed.allowed.arn();
     let copy_of = |state: &State| state.key(&name)?.multi_region.clone();
@@ -53,6 +56,7 @@ pub(crate) async fn update_primary_region(
             copy_of(state).is_none_or(|copy| copy.handover.is_none())
         })
         .await;
+
     let stayed = copy_of(&state).filter(|copy| copy.role == Role::Primary && copy.handover.is_none());
     let replica = KeyArn {
         region: target.clone(),

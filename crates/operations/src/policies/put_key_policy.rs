@@ -18,11 +18,13 @@ pub(crate) async fn put_key_policy(
     policy_name(request.policy_name.as_deref())?;
     let given = SubmittedPolicy::read(Some(&request.policy), service.stores_sessions_by_id())?;
     let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
+
     // At a stand-in, the policy names the key by its ARN in the addressed region.
     let stored_text = |key: &AuthorizedKey| {
         let text = given.stored_text(key.state(), key.name().account);
         text.map(|text| text.replace(&key.arn().to_text(), &key.local_arn().to_text()))
     };
+
     service
         .change(
             call,

@@ -27,9 +27,11 @@ pub(crate) async fn list_key_rotations(
             return Err(constraint("includeKeyMaterial", other, set).into());
         }
     };
+
     let listing = Listing::new("ListKeyRotations", call.account(), request.limit, 100, 1_000)?;
     let after: Option<u64> = service.position(&listing, request.marker.as_deref())?;
     let from = after.map_or(0, |sequence| sequence.saturating_add(1));
+
     service
         .read(call, |authorizer| {
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
@@ -38,6 +40,7 @@ pub(crate) async fn list_key_rotations(
                 // AWS KMS returns this error without a message for key specs that do not support rotation.
                 return Err(KmsError::UnsupportedOperation(String::new()).into());
             }
+
             let page = service.page(
                 &listing,
                 key.state()

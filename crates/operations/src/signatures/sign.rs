@@ -22,6 +22,7 @@ pub(crate) async fn sign(
         request.message_type.as_deref(),
         &request.signing_algorithm,
     )?;
+
     let signed = service.read_then_run(
         call,
         |authorizer| {
@@ -46,6 +47,7 @@ pub(crate) async fn sign(
         },
     );
     let (key, arn, signature) = signed.await?;
+
     service.record_key_use(call, key);
     Ok(v1::SignResponse {
         key_id: arn.to_text(),

@@ -57,6 +57,7 @@ impl Finished {
         let rejected = items.groups.iter().flat_map(|group| &group.rejected);
         let rejected: Vec<usize> = rejected.copied().collect();
         let is_detailed = rejected.len() <= DETAILED_REJECTIONS_MAX;
+
         let mut add = |subject: &Subject, positions: &[usize], rulings: &[Arc<Ruling>], is_same: SameKind| {
             let outcomes = positions.iter().map(|position| &items.outcomes[*position]);
             for (error, count) in tally(outcomes, is_same) {
@@ -72,6 +73,7 @@ impl Finished {
                 });
             }
         };
+
         for group in &items.groups {
             add(
                 &group.subject,
@@ -88,6 +90,7 @@ impl Finished {
                 one.exception() == other.exception()
             });
         }
+
         Self {
             result: outcome.map(|()| items),
             groups,

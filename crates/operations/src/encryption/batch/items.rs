@@ -131,11 +131,13 @@ impl Items {
             data.push(item.data);
             by_subject.entry(item.subject).or_default().push(position);
         }
+
         for (position, error) in unreadable {
             if let Some(outcome) = outcomes.get_mut(position) {
                 *outcome = Some(Err(error));
             }
         }
+
         let mut groups = Vec::with_capacity(by_subject.len());
         let mut slice = TimeSlice::start();
         for (subject, admitted) in by_subject {
@@ -153,6 +155,7 @@ impl Items {
                 rulings: Vec::new(),
             });
         }
+
         Self {
             data,
             outcomes,

@@ -33,6 +33,7 @@ impl Items {
         if self.outcomes.iter().all(Option::is_some) {
             return Ok(());
         }
+
         // The last quarter of the time is for the final decision, so that the finished items are returned.
         let stop_at = call.deadline - call.deadline.saturating_duration_since(Instant::now()) / 4;
         Box::pin(self.identify_keys(service, call, request)).await?;
@@ -41,10 +42,12 @@ impl Items {
             None => service.read_view(call.deadline).await?,
         };
         let mut turn = service.batch_turn(call).await?;
+
         loop {
             let stale_at = view.read_at + DECISION_AGE_MAX;
             let mut slice = TimeSlice::start();
             self.decide(service, call, request, view, &mut slice).await;
+
             let waits =
                 |group: &Group| matches!(&group.decision, Decision::Allowed(work) if !work.is_inline());
             if self.groups.iter().any(waits) {
@@ -57,6 +60,7 @@ impl Items {
                     outcome.get_or_insert_with(|| Err(OperationError::Timeout(text.to_owned())));
                 }
             }
+
             if Instant::now() < stale_at {
                 return Ok(());
             }
@@ -122,11 +126,13 @@ impl Items {
                 Decision::Allowed(work) => Some(work.materials()),
                 Decision::Refused => continue,
             };
+
             slice.yield_if_over().await;
             let (decided, rulings) = view.decide(call, |authorizer| {
                 request.decide(service, authorizer, &group.subject, self.data[first].expose())
             });
             group.rulings = rulings;
+
             group.decision = match decided {
                 Ok(mut work) => {
                     if earlier_materials.is_some_and(|earlier| earlier != work.materials()) {

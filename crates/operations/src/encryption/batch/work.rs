@@ -98,6 +98,7 @@ impl Work {
                 output.ciphertext = Some(ciphertext);
             }
         }
+
         output.source_key_arn = self.source().map(|key| key.key_arn.clone());
         Ok(output)
     }

@@ -59,6 +59,7 @@ pub(super) async fn create_key_in_store(
             store_revision: store.revision,
         })))
     };
+
     let key = request_key(call, request);
     let (state, store, is_repeated) = service
         .read(call, |authorizer| {
@@ -72,6 +73,7 @@ pub(super) async fn create_key_in_store(
             Ok((State::clone(state), Arc::clone(store), is_repeated))
         })
         .await?;
+
     let mut hsm_copy = Vec::new();
     match &request.xks_key_id {
         _ if is_repeated => {}
@@ -84,6 +86,7 @@ pub(super) async fn create_key_in_store(
         }
         None => hsm_copy = service.key_stores.hsm.create_key(&store, name).await?,
     }
+
     let decide = |allowed: &Authorized| {
         // The stored reply has expired since it was read, and this call has not contacted the key store.
         if is_repeated {

@@ -30,6 +30,7 @@ pub(super) async fn search_keys(
     let account = call.account();
     let query = Query::parse(request.search.unwrap_or_default())?;
     let order = query.order();
+
     let listing = Listing::new(
         "ListKeys/Search",
         account,
@@ -46,6 +47,7 @@ pub(super) async fn search_keys(
         ),
         None => None,
     };
+
     let mut scan = Scan {
         query: &query,
         after,
@@ -58,12 +60,14 @@ pub(super) async fn search_keys(
         let allowed = service.read(call, |authorizer| authorizer.account()).await?;
         scan.run(service, allowed.state(), call).await?;
     }
+
     // A scan can take longer than a decision stays valid, so the page is authorized again.
     service
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let region = region_of(allowed.state())?;
             let viewer = Viewer::new(allowed.state(), call);
+
             let (found, total) = if is_indexed {
                 (
                     Either::Left(indexed_matches(&query, &viewer, after)),
@@ -89,6 +93,7 @@ pub(super) async fn search_keys(
                     }
                 },
             )?;
+
             Ok(v1::ListKeysResponse {
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,
