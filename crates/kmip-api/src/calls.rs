@@ -47,6 +47,7 @@ impl Session<'_> {
             .as_ref()
             .map(|read| Arc::clone(&read.view.state))
             .map_err(Clone::clone);
+
         let mut call = Call::new(operation, self.context(state.as_deref().ok())?, None, deadline);
         let audited = match read {
             Ok(timed_view) => {
@@ -56,6 +57,7 @@ impl Session<'_> {
             }
             Err(error) => Err(error),
         };
+
         let handled = self.service.handle(call, audited, |call, _| async move {
             let request = ClientRequest {
                 service: self.service,
@@ -72,6 +74,7 @@ impl Session<'_> {
             };
             fields.map(Audited)
         });
+
         handled
             .await
             .map(|fields| fields.0)

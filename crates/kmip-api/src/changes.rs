@@ -70,6 +70,7 @@ impl ClientRequest<'_> {
             .service
             .read_latest(self.call, |authorizer| self.authorize(authorizer))
             .await?;
+
         let local = self.session.scope(allowed.state());
         let is_own = local
             .with_label(label.clone())
@@ -87,6 +88,7 @@ impl ClientRequest<'_> {
         let Some((key, held)) = self.session.scope(state).with_label(label).next() else {
             return Ok(None);
         };
+
         let is_repeat = new.repeats(
             held,
             &self.service.keyring.unwrap_kmip_object(state, key)?,
@@ -95,11 +97,13 @@ impl ClientRequest<'_> {
         if !is_repeat {
             return Ok(None);
         }
+
         self.service
             .read(self.call, |authorizer| {
                 self.authorize_id(authorizer, Some(key.name.key_id))
             })
             .await?;
+
         let copy = match key.multi_region.as_deref() {
             Some(copy) if !is_own => copy,
             _ => {
@@ -107,6 +111,7 @@ impl ClientRequest<'_> {
                 return Ok(Some(key.name));
             }
         };
+
         let mut holders = BTreeSet::from_iter(holders);
         if fetched.is_none() {
             holders.insert(self.service.region.clone());
@@ -129,6 +134,7 @@ impl ClientRequest<'_> {
                 self.authorize_id(authorizer, self.key_id(state))
             })
             .await?;
+
         let scope = self.session.scope(state);
         let key = scope.target(self.request).map(|(key, _)| key);
         if let Some(peer) = self.session.forwarded_by {
@@ -147,14 +153,17 @@ impl ClientRequest<'_> {
         {
             return self.forward(key.name, &copy.epoch.region).await;
         }
+
         if self.request.operation == KmipOperation::ReKey {
             return Box::pin(self.rekey()).await;
         }
+
         let (planned, _) = scope.change(self.request)?;
         state.check_kmip_labels(&planned.key, &planned.object)?;
         self.service
             .reserve_kmip_change(state, planned.key, &planned.object)
             .await?;
+
         self.commit(|scope| {
             let (command, response) = scope.change(self.request)?;
             // A reservation ends with the object's next revision, even if another change produces that revision.

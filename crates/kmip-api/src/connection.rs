@@ -82,6 +82,7 @@ impl KmipServer {
             self.transfer_time
         };
         let mut has_warned = false;
+
         while let Some(first) = self
             .stop
             .run_until_cancelled(timeout(idle_max, stream.read_u8()))
@@ -101,6 +102,7 @@ impl KmipServer {
                         .map(drop);
                 }
             };
+
             let _place = if length > SMALL_REQUEST_BYTES_MAX {
                 timeout_at(deadline, self.large_requests.acquire()).await?.ok()
             } else {
@@ -109,6 +111,7 @@ impl KmipServer {
             let mut message = Zeroizing::new(vec![0; length]);
             message[..HEADER_BYTES].copy_from_slice(&header);
             timeout_at(deadline, stream.read_exact(&mut message[HEADER_BYTES..])).await??;
+
             let response = Box::pin(self.respond(Batch::decode(&message), client, &mut has_warned)).await;
             self.send(stream, response).await?;
             if client.identity.is_err() {

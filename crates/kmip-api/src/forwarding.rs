@@ -31,6 +31,7 @@ impl ClientRequest<'_> {
                 "the object can be changed only in its primary region, {primary}, {problem}{advice}"
             ))
         };
+
         if !replication.may_reach(primary) {
             return Err(failure("which cannot be reached").into());
         }
@@ -40,6 +41,7 @@ impl ClientRequest<'_> {
             ))
             .into());
         }
+
         let request = HandOnRequest {
             kmip: Some(KmipCaller {
                 account: client.account.to_string(),
@@ -56,6 +58,7 @@ impl ClientRequest<'_> {
             .await
             .map_err(|_| failure("which did not respond and may have made the change"))?;
         let payload = responses::payload(&Item::decode(&response.body)?)?;
+
         let has_arrived = |state: &State| {
             state
                 .key(&name)
@@ -81,6 +84,7 @@ impl ForwardedChanges {
         if forwarded.body.len() > REQUEST_BYTES_MAX {
             return None;
         }
+
         let session = Session {
             service: &self.0,
             client: &KmipClient {

@@ -82,6 +82,7 @@ impl ClientRequest<'_> {
         if self.holds_target(&self.state) {
             return Ok(None);
         }
+
         let scope = self.session.scope(&self.state);
         // A destroyed object still has its attributes.
         let reads_attributes = matches!(
@@ -95,6 +96,7 @@ impl ClientRequest<'_> {
         {
             return Ok(None);
         }
+
         self.check_permission().await?;
         let regions = self.other_regions()?;
         let label = KmipLabel::Identifier(id.clone());

@@ -79,11 +79,13 @@ impl XksProxy {
             .ok()
             .map(|request| &request.metadata().kms_request_id);
         let request_id = request_id.and_then(|id| RequestId::from_caller(id));
+
         // The call times out when its view is too old. It must not run again on a newer view, in which the
         // credential or the offer may be gone.
         let mut call = Call::new(action, context, request_id, timed_view.read_at + DECISION_AGE_MAX);
         call.timed_view = Some(timed_view);
         call.parameters.add_defaults_of(action);
+
         let request = match request {
             Ok(request) => Ok(KeyCall {
                 operation: route.operation,
@@ -96,6 +98,7 @@ impl XksProxy {
             }) => Err(KmsError::Validation(message).into()),
             Err(Rejection { message, .. }) => Err(KmsError::UnsupportedOperation(message).into()),
         };
+
         let execute = move |call: Arc<Call>, KeyCall { key_id, request, .. }| async move {
             self.use_offered_key(&call, &store, &key_id, &request)
                 .await
@@ -158,6 +161,7 @@ impl XksProxy {
             );
             return Err(KmsError::InvalidKeyUsage(problem).into());
         }
+
         let (row, material) = self.service.current_material(key)?;
         let name = material_name(row);
         let material = symmetric(&material)?;
@@ -168,6 +172,7 @@ impl XksProxy {
         let keyring = &self.service.keyring;
         let message =
             keyring.with_rng(|rng| xks_proxy::encrypt(material, &name, aad, &request.plaintext, rng))?;
+
         let mut integrity = None;
         if wants_integrity {
             // The value vouches that these bytes decrypt. It is computed first, so that the caller detects any
@@ -187,6 +192,7 @@ impl XksProxy {
                 );
             }
         }
+
         Ok(EncryptResponse {
             ciphertext: message.body.into(),
             ciphertext_metadata: Some(message.metadata.as_slice().into()),
