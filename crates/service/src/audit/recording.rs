@@ -64,19 +64,7 @@ impl Audit {
         if action == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
             return Ok(None);
         }
-        if let Some(problem) = self.monitor.problem() {
-            return Err(OperationError::outage(&problem));
-        }
-        if !self.rations.admits(
-            self.reserve.writable(),
-            &call.context.caller,
-            action,
-            call.action.is_change(),
-        ) {
-            return Err(OperationError::Unavailable(format!(
-                "the audit trail cannot be written: {RATIONED}"
-            )));
-        }
+        self.check_writable(&call.context.caller, action, call.action.is_change())?;
         let mut recording = Recording {
             audit: self,
             call,
@@ -89,29 +77,53 @@ impl Audit {
             awaits_outcome: true,
         };
         if recording.is_change {
-            let entry = {
-                let view = self.node.view();
-                recording.aliased = recording.key_named(&["aliasName"], &view.state);
-                let event = Event {
-                    event_type: INTENT.into(),
-                    ..recording.event(&view.state, &call.rulings(), None)
-                };
-                Entry::new(&event, Record::Intent(recording.event_id.clone()))
-            };
-            if let Err(cause) = self.write([entry]).await {
-                recording.awaits_outcome = false;
-                let error = OperationError::Unavailable(cause.to_string());
-                if matches!(cause, WriteError::Hung(_)) {
-                    recording.queue_failure(describe(action, &error));
-                }
-                return Err(error);
-            }
+            recording.write_intent().await?;
         }
         Ok(Some(recording))
+    }
+
+    /// Checks that the trail's disk responds, and that this call may use its remaining space.
+    fn check_writable(&self, caller: &Caller, action: Action, is_change: bool) -> Result<(), OperationError> {
+        if let Some(problem) = self.monitor.problem() {
+            return Err(OperationError::outage(&problem));
+        }
+
+        let is_admitted = self
+            .rations
+            .admits(self.reserve.writable(), caller, action, is_change);
+        if !is_admitted {
+            return Err(OperationError::Unavailable(format!(
+                "the audit trail cannot be written: {RATIONED}"
+            )));
+        }
+        Ok(())
     }
 }
 
 impl<'a, A: CallAction> Recording<'a, A> {
+    /// Writes the intent of a change, and waits until it is durable.
+    async fn write_intent(&mut self) -> Result<(), OperationError> {
+        let entry = {
+            let view = self.audit.node.view();
+            self.aliased = self.key_named(&["aliasName"], &view.state);
+            let event = Event {
+                event_type: INTENT.into(),
+                ..self.event(&view.state, &self.call.rulings(), None)
+            };
+            Entry::new(&event, Record::Intent(self.event_id.clone()))
+        };
+
+        if let Err(cause) = self.audit.write([entry]).await {
+            self.awaits_outcome = false;
+            let error = OperationError::Unavailable(cause.to_string());
+            if matches!(cause, WriteError::Hung(_)) {
+                self.queue_failure(describe(self.action, &error));
+            }
+            return Err(error);
+        }
+        Ok(())
+    }
+
     /// Writes the call's outcome. If that fails, the caller must receive the returned error instead of the
     /// response.
     pub(crate) fn end(
@@ -132,10 +144,10 @@ impl<'a, A: CallAction> Recording<'a, A> {
         let entry = {
             let error = outcome.err().map(|error| describe(self.action, error));
             let shows_response = is_change || matches!(self.action, Action::Sts(_));
-            let response = outcome
-                .ok()
-                .filter(|_| shows_response)
-                .and_then(|answer| answer.audit_json());
+            let response = match outcome {
+                Ok(response) if shows_response => response.audit_json(),
+                _ => None,
+            };
             let mut event = self.event(&self.audit.node.view().state, &self.call.rulings(), error);
             if has_changed {
                 self.add_changed_keys(&mut event, response.as_deref());
@@ -257,43 +269,64 @@ impl<'a, A: CallAction> Recording<'a, A> {
         }
     }
 
-    /// Builds the call's record, with its error code and message if it has failed.
-    fn event(&self, state: &State, decided: &[Arc<Ruling>], error: Option<(String, String)>) -> Event<'_> {
-        let call = self.call;
-        let context = &call.context;
-        let reasons = decided
-            .iter()
-            .flat_map(|ruling| decisions::reasons(&ruling.decision, &context.caller, state));
-        let decided_by: Vec<String> = reasons.collect();
-        let region = &context.region;
+    /// Lists the resources that the call concerns.
+    fn resources(&self, state: &State, decided: &[Arc<Ruling>]) -> Vec<kms_trail::Resource<'_>> {
+        let region = &self.call.context.region;
         let resources = decided.iter().flat_map(|ruling| &ruling.resources);
         let mut resources: Vec<_> = resources
             .filter_map(|resource| resource_of(resource, region, &self.account))
             .collect();
         resources.dedup();
+
         // Fall back to the parameters: an intent is written before authorization, and operators are
         // authorized for the whole region rather than for a key.
         if resources.is_empty() && self.is_change {
             let named = self.key_named(&["keyId", "targetKeyId", "keyArn", "key"], state);
             resources.extend(named.map(|key| key_resource(key, region.as_str())));
         }
-        let (code, message) = error.unzip();
-        let denial = code.as_ref().and_then(|_| {
+        resources
+    }
+
+    /// Builds the record's `additionalEventData`, which includes the reasons for the decisions.
+    fn additional_data(&self, state: &State, decided: &[Arc<Ruling>], has_failed: bool) -> Additional {
+        let call = self.call;
+        let context = &call.context;
+        let region = &context.region;
+        let has_changed = self.is_change && !has_failed;
+
+        let reasons = decided
+            .iter()
+            .flat_map(|ruling| decisions::reasons(&ruling.decision, &context.caller, state));
+        let decided_by: Vec<String> = reasons.collect();
+        let denial = if has_failed {
             decided
                 .iter()
                 .find_map(|ruling| Some((ruling.action, ruling.denial()?.0)))
-        });
-        let additional = Additional {
+        } else {
+            None
+        };
+
+        Additional {
             decided_by,
             denied_action: denial.map(|(action, _)| action.to_string()),
             denied_resource: denial
                 .and_then(|(_, resource)| resource_of(resource, region, &self.account))
                 .map(|resource| resource.arn.into_owned()),
             addressed_region: call.context.addressed_region.as_ref().map(ToString::to_string),
-            log_index: call.log_index().filter(|_| code.is_none() && self.is_change),
+            log_index: if has_changed { call.log_index() } else { None },
             previous_kms: !call.previous_responses().is_empty(),
             item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),
-        };
+        }
+    }
+
+    /// Builds the call's record, with its error code and message if it has failed.
+    fn event(&self, state: &State, decided: &[Arc<Ruling>], error: Option<(String, String)>) -> Event<'_> {
+        let call = self.call;
+        let context = &call.context;
+        let region = &context.region;
+        let (code, message) = error.unzip();
+        let additional = self.additional_data(state, decided, code.is_some());
+        let resources = self.resources(state, decided);
         let mut event = Event {
             user_identity: Some(identity_of(&context.caller, &self.account, state)),
             event_source: source_of(self.action).into(),
@@ -316,9 +349,11 @@ impl<'a, A: CallAction> Recording<'a, A> {
             recipient_account_id: self.account.as_str().into(),
             ..Event::new()
         };
-        let bytes_max = match event.was_allowed() && (event.error_code.is_none() || !event.read_only) {
-            true => AUTHORIZED_BYTES_MAX,
-            false => UNAUTHORIZED_BYTES_MAX,
+        let is_failed_read = event.read_only && event.error_code.is_some();
+        let bytes_max = if event.was_allowed() && !is_failed_read {
+            AUTHORIZED_BYTES_MAX
+        } else {
+            UNAUTHORIZED_BYTES_MAX
         };
         event.request_parameters = self.audit.shortened(self.parameters.as_deref(), bytes_max);
         event
