@@ -60,7 +60,8 @@ impl Keyring {
         let own =
             self.with_rng(|rng| wrapping_key.wrap(PURPOSE, place(region, id).as_bytes(), key.bytes(), rng))?;
         let mut encrypt_part = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
-            let (session, mut part) = (session(digest(&SHA256, rest).as_ref())?, Vec::new());
+            let session = session(digest(&SHA256, rest).as_ref())?;
+            let mut part = Vec::new();
             push(&mut part, &self.with_rng(|rng| key.encrypt(id, &session, rng))?);
             Ok(part)
         };
@@ -76,16 +77,7 @@ impl Keyring {
         }
         let session_at = token.len();
         for peer in peers {
-            let (source, destination) = (incarnation_of_region(region), incarnation_of_peer(peer));
-            let place = SessionKeyContext {
-                cluster: &region.cluster,
-                source: &source,
-                destination: &destination,
-                id,
-            };
-            let recipient = HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public)?;
-            let signing_key = self.signing_key(state)?;
-            let frame = self.with_rng(|rng| key.encrypt_to(&place, &recipient, &signing_key, rng))?;
+            let frame = self.encrypt_session_key(state, peer, id, &key)?;
             let before = token.len();
             push(&mut token, peer.name.as_str().as_bytes());
             push(&mut token, &frame);
@@ -97,6 +89,29 @@ impl Keyring {
         let ciphertext = encrypt_part(&token)?;
         token.splice(session_at..session_at, ciphertext);
         Ok(token)
+    }
+
+    /// Encrypts a session key to a peer region, and signs it.
+    fn encrypt_session_key(
+        &self,
+        state: &State,
+        peer: &PeerRegion,
+        id: AccessKeyId,
+        key: &SessionKey,
+    ) -> Result<Vec<u8>, OperationError> {
+        let region = region_of(state)?;
+        let source = incarnation_of_region(region);
+        let destination = incarnation_of_peer(peer);
+        let place = SessionKeyContext {
+            cluster: &region.cluster,
+            source: &source,
+            destination: &destination,
+            id,
+        };
+
+        let recipient = HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public)?;
+        let signing_key = self.signing_key(state)?;
+        Ok(self.with_rng(|rng| key.encrypt_to(&place, &recipient, &signing_key, rng))?)
     }
 
     /// Decrypts a token that [`Keyring::encrypt_session`] created for the same access key, in any region.
@@ -166,7 +181,8 @@ impl Keyring {
         frame: &[u8],
     ) -> Result<Arc<SessionKey>, CryptoError> {
         let region = state.region().ok_or(CryptoError::PeerFrame)?;
-        let (source, destination) = (incarnation_of_peer(peer), incarnation_of_region(region));
+        let source = incarnation_of_peer(peer);
+        let destination = incarnation_of_region(region);
         let cache_fields = Fields::new(PLACE_LABEL)
             .incarnation(&source.incarnation)
             .incarnation(&destination.incarnation)

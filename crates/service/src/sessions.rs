@@ -110,6 +110,34 @@ pub fn credentials(
     let secret = Zeroizing::new(
         secret.map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".into()))?,
     );
+    let mut payload = payload_of(state, session, &secret);
+    let peers = accepting_peers(state, session, stand_in);
+    let mut encode = |padding: usize| -> Result<String, OperationError> {
+        let json = |rest: &[u8]| {
+            payload.rest = Some(STANDARD.encode(rest));
+            // JSON may start with white space.
+            let mut json = Zeroizing::new(vec![b' '; padding]);
+            serde_json::to_writer(&mut *json, &payload)
+                .map_err(|_| KmsError::Internal("cannot serialize the session".into()))?;
+            Ok(json)
+        };
+        let scope = (peers.as_slice(), session.via.is_some(), TOKEN_BYTES_MAX);
+        Ok(STANDARD.encode(keyring.encrypt_session(state, session.id, json, scope)?))
+    };
+    let mut token = encode(0)?;
+    if token.len() < token_chars_min {
+        // Base64 turns 3 bytes into 4 characters.
+        token = encode((token_chars_min - token.len()).div_ceil(4) * 3)?;
+    }
+    if token.len() > TOKEN_CHARS_MAX {
+        Err(OperationError::SessionTooLarge)
+    } else {
+        Ok(Credentials { secret, token })
+    }
+}
+
+/// Builds the contents of a session's token, apart from the digest of the token's other parts.
+fn payload_of(state: &State, session: &Session, secret: &str) -> TokenPayload {
     let managed = session.managed_policies.iter().map(|id| {
         let own = state.iam_resource(id).and_then(|row| Some(&**row.document()?));
         own.or_else(|| Some(BuiltInPolicy::of(id)?.document))
@@ -118,7 +146,8 @@ pub fn credentials(
     let fit = managed.clone().map(str::len).sum::<usize>() <= MANAGED_BYTES_MAX;
     let managed = managed.map(|text| if fit { text } else { DENY_ALL });
     let policies = session.policies.iter().map(|text| &**text).chain(managed);
-    let mut payload = TokenPayload {
+
+    TokenPayload {
         principal: session.principal.to_string(),
         of: session.of.to_string(),
         name: session.name.clone(),
@@ -146,28 +175,6 @@ pub fn credentials(
         issued_ms: session.issued_at.0,
         expires_ms: session.expires_at.0,
         rest: None,
-    };
-    let peers = accepting_peers(state, session, stand_in);
-    let mut encode = |padding: usize| -> Result<String, OperationError> {
-        let json = |rest: &[u8]| {
-            payload.rest = Some(STANDARD.encode(rest));
-            // JSON may start with white space.
-            let mut json = Zeroizing::new(vec![b' '; padding]);
-            serde_json::to_writer(&mut *json, &payload)
-                .map_err(|_| KmsError::Internal("cannot serialize the session".into()))?;
-            Ok(json)
-        };
-        let scope = (peers.as_slice(), session.via.is_some(), TOKEN_BYTES_MAX);
-        Ok(STANDARD.encode(keyring.encrypt_session(state, session.id, json, scope)?))
-    };
-    let mut token = encode(0)?;
-    if token.len() < token_chars_min {
-        // Base64 turns 3 bytes into 4 characters.
-        token = encode((token_chars_min - token.len()).div_ceil(4) * 3)?;
-    }
-    match token.len() > TOKEN_CHARS_MAX {
-        true => Err(OperationError::SessionTooLarge),
-        false => Ok(Credentials { secret, token }),
     }
 }
 
@@ -203,50 +210,14 @@ pub fn verify_token(
     guest_regions: &[RegionName],
 ) -> Result<(Session, SecretBytes), OperationError> {
     let invalid = || OperationError::from(KmsError::AccessKeyEnded);
-    let token = Some(token)
-        .filter(|token| token.len() <= TOKEN_CHARS_MAX)
-        .ok_or_else(invalid)?;
+    if token.len() > TOKEN_CHARS_MAX {
+        return Err(invalid());
+    }
+
     let token = STANDARD.decode(token).map_err(|_| invalid())?;
     let opened = keyring.decrypt_session(state, id, &token)?;
     let mut payload: TokenPayload = serde_json::from_slice(opened.session.expose()).map_err(|_| invalid())?;
-    let own = payload.policies.len().saturating_sub(payload.managed.len());
-    let managed: Result<_, _> = payload.managed.iter().map(|id| id.parse()).collect();
-    let origins: Option<_> = payload
-        .origins
-        .iter()
-        .map(|id| IdentityId::from_bare_id(id))
-        .collect();
-    let mut session = Session {
-        id,
-        principal: payload.principal.parse().map_err(|_| invalid())?,
-        of: payload.of.parse().map_err(|_| invalid())?,
-        name: std::mem::take(&mut payload.name),
-        policies: payload.policies.drain(..own).map(Into::into).collect(),
-        managed_policies: managed.map_err(|_| invalid())?,
-        tags: std::mem::take(&mut payload.tags),
-        via: payload.via.take().map(|(service, source_arn)| Via {
-            service,
-            source_arn,
-            source_account: payload.source_account.take(),
-        }),
-        inherited: InheritedAttributes {
-            tag_keys: std::mem::take(&mut payload.transitive),
-            source_identity: payload.source_identity.take(),
-            origins: origins.ok_or_else(invalid)?,
-        },
-        federated: payload
-            .federated
-            .take()
-            .map(|(provider, subject, audience, methods)| Federated {
-                provider,
-                subject,
-                audience,
-                methods,
-            }),
-        issuer: Issuer::ThisRegion,
-        issued_at: Timestamp(payload.issued_ms),
-        expires_at: Timestamp(payload.expires_ms),
-    };
+    let mut session = take_session(id, &mut payload).ok_or_else(invalid)?;
     let is_altered = payload
         .rest
         .as_ref()
@@ -269,6 +240,50 @@ pub fn verify_token(
         return Err(OperationError::SessionExpired);
     }
     Ok((session, SecretBytes::copy_of(payload.secret.as_bytes())))
+}
+
+/// Moves the session out of a token's contents, or returns `None` if they are malformed. The caller must
+/// determine the issuer.
+fn take_session(id: AccessKeyId, payload: &mut TokenPayload) -> Option<Session> {
+    let own = payload.policies.len().saturating_sub(payload.managed.len());
+    let managed: Result<_, _> = payload.managed.iter().map(|id| id.parse()).collect();
+    let origins: Option<_> = payload
+        .origins
+        .iter()
+        .map(|id| IdentityId::from_bare_id(id))
+        .collect();
+
+    Some(Session {
+        id,
+        principal: payload.principal.parse().ok()?,
+        of: payload.of.parse().ok()?,
+        name: std::mem::take(&mut payload.name),
+        policies: payload.policies.drain(..own).map(Into::into).collect(),
+        managed_policies: managed.ok()?,
+        tags: std::mem::take(&mut payload.tags),
+        via: payload.via.take().map(|(service, source_arn)| Via {
+            service,
+            source_arn,
+            source_account: payload.source_account.take(),
+        }),
+        inherited: InheritedAttributes {
+            tag_keys: std::mem::take(&mut payload.transitive),
+            source_identity: payload.source_identity.take(),
+            origins: origins?,
+        },
+        federated: payload
+            .federated
+            .take()
+            .map(|(provider, subject, audience, methods)| Federated {
+                provider,
+                subject,
+                audience,
+                methods,
+            }),
+        issuer: Issuer::ThisRegion,
+        issued_at: Timestamp(payload.issued_ms),
+        expires_at: Timestamp(payload.expires_ms),
+    })
 }
 
 /// Returns when a guest session expires here, or `None` if it is not acceptable. An issuer that is cut off
