@@ -159,9 +159,10 @@ impl Audit {
     /// Limits parameters or a response to `bytes_max`, or to less while the disk is full.
     fn shortened<'j>(&self, json: Option<&'j RawValue>, bytes_max: usize) -> Option<Cow<'j, RawValue>> {
         let json = json?;
-        match json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.writable() < Writable::Everything {
-            true => size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full"),
-            false => size::shorten(json, bytes_max, "too large"),
+        if json.get().len() > size::FULL_DISK_BYTES_MAX && self.reserve.writable() < Writable::Everything {
+            size::shorten(json, size::FULL_DISK_BYTES_MAX, "the disk is full")
+        } else {
+            size::shorten(json, bytes_max, "too large")
         }
     }
 

@@ -85,18 +85,36 @@ impl Audit {
     /// Writes a checkpoint if this trail has grown or another trail's head has changed.
     pub async fn sign(&self) {
         let _signing = self.signing.lock().await;
-        if let Some(changes) = self.trail.changes()
-            && let Some(head) = self.head_of(changes, changes_of(self.node.node_id()))
-        {
-            let is_new = self.heads().changes.as_ref() != Some(&head);
-            if is_new && self.write_checkpoint(changes, &head, Vec::new()).await.is_some() {
-                self.heads().changes = Some(head);
-            }
+        self.sign_changes().await;
+        self.sign_main_trail().await;
+    }
+
+    /// Writes a checkpoint to the trail of changes, if there is one and it has grown.
+    async fn sign_changes(&self) {
+        let Some(changes) = self.trail.changes() else {
+            return;
+        };
+        let Some(head) = self.head_of(changes, changes_of(self.node.node_id())) else {
+            return;
+        };
+        let is_new = self.heads().changes.as_ref() != Some(&head);
+        if !is_new {
+            return;
         }
+
+        let written = self.write_checkpoint(changes, &head, Vec::new()).await;
+        if written.is_some() {
+            self.heads().changes = Some(head);
+        }
+    }
+
+    /// Writes a checkpoint with the new heads of this and other trails, and stores this trail's position.
+    async fn sign_main_trail(&self) {
         let Some(own) = self.head_of(&self.trail, self.node.node_id()) else {
             return;
         };
-        let (sequence, digest) = (own.sequence, own.digest);
+        let sequence = own.sequence;
+        let digest = own.digest;
         let (is_new, seen) = {
             let heads = self.heads();
             (heads.own.as_ref() != Some(&own), heads.unrecorded())
@@ -104,11 +122,8 @@ impl Audit {
         if !is_new && seen.is_empty() {
             return;
         }
-        if self
-            .write_checkpoint(&self.trail, &own, seen.clone())
-            .await
-            .is_none()
-        {
+        let written = self.write_checkpoint(&self.trail, &own, seen.clone()).await;
+        if written.is_none() {
             return;
         }
         {

@@ -251,7 +251,8 @@ impl Audit {
             // The source has expired lines since an earlier attempt. The gap would look like tampering.
             block_in_place(|| self.former.remove(trail))?;
         }
-        let (last, mut lines) = (response.last, Vec::new());
+        let last = response.last;
+        let mut lines = Vec::new();
         loop {
             let is_done = response.lines.is_empty() || response.next > last;
             lines.append(&mut response.lines);

@@ -72,7 +72,8 @@ impl TrailFiles {
         let former =
             former.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
         let archive = super::archive::configured(config).map_err(|error| unusable(&error))?;
-        let (local, agreed) = (clock.clone(), clock.clone());
+        let local = clock.clone();
+        let agreed = clock.clone();
         let options = Options {
             folder,
             region: config.region.to_string(),

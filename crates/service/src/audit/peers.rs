@@ -57,7 +57,7 @@ impl Audit {
                 .iter()
                 .any(|member| member.node_id == *node && member.address == *address)
         });
-        let client = |(node, address): (u64, &String)| {
+        let mut channel_to = |node: u64, address: &String| {
             let key = (node, address.clone());
             if let Some(channel) = channels.get(&key) {
                 return Ok(channel.clone());
@@ -66,9 +66,8 @@ impl Audit {
             channels.insert(key, channel.clone());
             Ok(channel)
         };
-        let mut client = client;
         let others = others.into_iter().map(|member| {
-            let channel = client((member.node_id, &member.address));
+            let channel = channel_to(member.node_id, &member.address);
             let client = channel.map(|channel| {
                 TrailInternalClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
             });
@@ -98,16 +97,13 @@ impl Audit {
         requests: Vec<(u64, pb::SearchRequest)>,
     ) -> Vec<Result<pb::SearchResponse, String>> {
         let queries = requests.into_iter().map(|(node, request)| async move {
-            match node == self.node.node_id() {
-                true => {
-                    tokio::task::block_in_place(|| self.search(&request)).map_err(|error| error.to_string())
-                }
-                false => {
-                    with_timeout(self.client_of(node), async |mut client| {
-                        client.search(request).await
-                    })
-                    .await
-                }
+            if node == self.node.node_id() {
+                tokio::task::block_in_place(|| self.search(&request)).map_err(|error| error.to_string())
+            } else {
+                with_timeout(self.client_of(node), async |mut client| {
+                    client.search(request).await
+                })
+                .await
             }
         });
         join_all(queries).await
@@ -123,11 +119,10 @@ impl Audit {
         trail: Option<u64>,
         from: u64,
     ) -> Result<ReadAuditTrailResponse, String> {
-        match node == self.node.node_id() {
-            true => {
-                tokio::task::block_in_place(|| self.read_here(trail, from)).map_err(|error| error.to_string())
-            }
-            false => read_from(self.client_of(node), trail, from).await,
+        if node == self.node.node_id() {
+            tokio::task::block_in_place(|| self.read_here(trail, from)).map_err(|error| error.to_string())
+        } else {
+            read_from(self.client_of(node), trail, from).await
         }
     }
 
@@ -146,9 +141,12 @@ impl Audit {
         if id != node && !other_trails.contains(&id) {
             return Err(io::Error::other(format!("node {node} keeps no trail {id}")));
         }
-        let own = match id == node {
-            true => Some(&*self.trail),
-            false => self.trail.changes().filter(|_| id == changes_of(node)),
+        let own = if id == node {
+            Some(&*self.trail)
+        } else if id == changes_of(node) {
+            self.trail.changes()
+        } else {
+            None
         };
         let mut response = ReadAuditTrailResponse {
             lines: Vec::new(),
@@ -230,12 +228,12 @@ impl TrailService {
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = request.extensions().get::<CallingNode>();
         let is_member = caller.is_some_and(|caller| self.audit.is_member(caller.node_id));
-        match is_member {
-            true => Ok(()),
-            false => Err(Status::permission_denied(
+        if !is_member {
+            return Err(Status::permission_denied(
                 "the caller is not a member of the region",
-            )),
+            ));
         }
+        Ok(())
     }
 }
 

@@ -251,8 +251,13 @@ impl Audit {
         events.retain(|_| indexes.next().is_some_and(|index| !dropped.contains(&index)));
     }
 
-    /// Fetches the next `limit` lines, and drops the duplicate events among them.
-    async fn next_lines(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
+    /// Asks every source for its next `limit` lines after `position`.
+    async fn search_from(
+        &self,
+        filter: &AuditFilter,
+        position: &Position,
+        limit: u32,
+    ) -> Vec<(Source, Result<SearchResponse, String>)> {
         let until = ms_of(filter.to.as_ref())
             .unwrap_or(u64::MAX)
             .min(position.until_ms);
@@ -262,28 +267,38 @@ impl Audit {
             seconds,
             nanos: i32::try_from(until % 1_000 * 1_000_000).unwrap_or(0),
         });
+
         let build_request = |source: Source| {
             let before = position.cursors.get(&source.node).copied();
-            let filter = match position.cursors.is_empty() || before.is_some() {
-                true => filter.clone(),
-                false => up_to_start.clone(),
+            let filter = if position.cursors.is_empty() || before.is_some() {
+                filter.clone()
+            } else {
+                up_to_start.clone()
             };
             source.request(filter, before.unwrap_or(u64::MAX), limit)
         };
-        let answers = self.search_all(build_request).await;
+        self.search_all(build_request).await
+    }
+
+    /// Fetches the next `limit` lines, and drops the duplicate events among them.
+    async fn next_lines(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
+        let answers = self.search_from(filter, position, limit).await;
         let mut page = Page {
             events: Vec::new(),
             next: None,
             silent: Vec::new(),
         };
         let mut next = position.clone();
-        let (mut answered, mut last_lines) = (Vec::new(), Vec::new());
+        let mut answered = Vec::new();
+        let mut last_lines = Vec::new();
         for (source, answer) in answers {
             let node = source.node;
             match answer {
                 Ok(SearchResponse { lines, is_full, .. }) => {
                     let is_full = is_full || lines.len() >= limit as usize;
-                    last_lines.extend(lines.last().filter(|_| is_full).map(|line| (node, line.sequence)));
+                    if is_full && let Some(last) = lines.last() {
+                        last_lines.push((node, last.sequence));
+                    }
                     let behind_newest = lines
                         .first()
                         .map_or(0, |newest| newest.sequence.saturating_add(1));
@@ -300,7 +315,10 @@ impl Audit {
         }
         page.events = newest_first(page.events);
         // A node with further lines may have one that is newer than those which follow its last.
-        let end = (page.events.iter()).position(|(node, line)| last_lines.contains(&(*node, line.sequence)));
+        let end = page
+            .events
+            .iter()
+            .position(|(node, line)| last_lines.contains(&(*node, line.sequence)));
         page.events
             .truncate(end.map_or(usize::MAX, |end| end + 1).min(limit as usize));
         for (node, line) in &page.events {

@@ -94,7 +94,8 @@ impl Audit {
     }
 
     fn call_event(&self, call: &SealedCall) -> Event<'static> {
-        let (name, error) = (&call.operator.identity.name, call.outcome.as_ref().err());
+        let name = &call.operator.identity.name;
+        let error = call.outcome.as_ref().err();
         Event {
             event_time: Some(format!("{:.0}", call.time).into()),
             user_identity: Some(Identity {
