@@ -257,12 +257,10 @@ impl<'a> Authorizer<'a> {
         }
         let key = self.state.key_of_any_account(key_id);
         let arn = key.and_then(|key| self.state.key_arn(&key.name));
-        (
-            arn.map(KeyReference::KeyArn)
-                .filter(|arn| self.resolve(arn).is_ok())
-                .unwrap_or(own),
-            false,
-        )
+        let foreign = arn
+            .map(KeyReference::KeyArn)
+            .filter(|arn| self.resolve(arn).is_ok());
+        (foreign.unwrap_or(own), false)
     }
 
     /// Whether one of `key_ids` is a key in the caller's account that has this material and allows the
@@ -278,7 +276,12 @@ impl<'a> Authorizer<'a> {
                 .material(&KeyName { account, key_id }, material)
                 .is_some()
         });
-        found.is_some_and(|key_id| self.reference(&KeyReference::KeyId(key_id)).is_ok())
+        let Some(key_id) = found else {
+            return false;
+        };
+
+        let authorized = self.reference(&KeyReference::KeyId(key_id));
+        authorized.is_ok()
     }
 
     /// Whether the caller would be allowed to call PutKeyPolicy if the key had `policy`.
@@ -300,10 +303,10 @@ impl<'a> Authorizer<'a> {
     /// Authorizes the action on the key that an alias currently points to, if any. Updating or deleting an
     /// alias needs permission on that key.
     pub fn key_of_alias(&self, alias: &AliasName) -> Result<Option<KeyName>, OperationError> {
-        let found = self.resolve(&KeyReference::Alias(alias.clone()));
-        found.map_or(Ok(None), |resolved| {
-            Ok(Some(self.resolved(resolved, None)?.name()))
-        })
+        let Ok(resolved) = self.resolve(&KeyReference::Alias(alias.clone())) else {
+            return Ok(None);
+        };
+        Ok(Some(self.resolved(resolved, None)?.name()))
     }
 
     /// Parses a key identifier, resolves it and authorizes the action on the key. `member` is the name of the

@@ -49,7 +49,8 @@ impl UseQueue {
             known.at = at;
             return;
         }
-        let (region, service) = (region.clone(), service.to_owned());
+        let region = region.clone();
+        let service = service.to_owned();
         uses.insert(
             of,
             LastUse {

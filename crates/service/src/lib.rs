@@ -165,7 +165,9 @@ pub struct ServiceParts<'a> {
 impl Service {
     /// Creates the service for a running node.
     pub fn new(parts: &ServiceParts<'_>) -> Self {
-        let (node, keyring, clock) = (parts.raft, parts.keyring, parts.clock);
+        let node = parts.raft;
+        let keyring = parts.keyring;
+        let clock = parts.clock;
         let rate_clock = RateClock::new(&parts.config.data_dir);
         Self {
             node: node.clone(),
@@ -239,7 +241,8 @@ impl Service {
         W: Future<Output = Result<T, OperationError>>,
     {
         self.rates.count(call)?;
-        let (mut timed_view, mut turn) = (call.timed_view.clone(), None);
+        let mut timed_view = call.timed_view.clone();
+        let mut turn = None;
         loop {
             let TimedView { view, read_at } = match timed_view.take() {
                 Some(timed_view) => timed_view,
@@ -303,9 +306,10 @@ impl Service {
         }
         let material = Arc::clone(material);
         let operation = move || operation(&material);
-        match spec.is_rsa() {
-            true => self.rsa.run_brief(call, operation).await,
-            false => handler::run_in_parallel(operation).await,
+        if spec.is_rsa() {
+            self.rsa.run_brief(call, operation).await
+        } else {
+            handler::run_in_parallel(operation).await
         }
     }
 
@@ -348,31 +352,42 @@ impl Service {
         });
         let changed = changed.await?;
         self.confirm(call, &changed, decide).await?;
-        let created = match changed.reply {
+        self.await_copies(
+            call,
+            &changed.reply,
+            changed.allowed.changed_key(),
+            changed.state(),
+        )
+        .await;
+        Ok(changed)
+    }
+
+    /// Waits for the partners of a linked key that was created or changed, and for a backup of new material.
+    async fn await_copies(&self, call: &Call, reply: &Reply, changed_key: Option<KeyName>, state: &State) {
+        let created = match *reply {
             Reply::KeyCreated { key_id } => Some(KeyName {
                 account: call.account(),
                 key_id,
             }),
             _ => None,
         };
-        let key = created.or(changed.allowed.changed_key());
-        if key.is_some_and(|key| {
-            changed
-                .state()
-                .key(&key)
-                .is_some_and(|key| key.link_in_force().is_some())
-        }) {
-            self.replication.await_partners(key, call.deadline).await;
+        let Some(key) = created.or(changed_key) else {
+            return;
+        };
+
+        let is_linked = state.key(&key).is_some_and(|row| row.link_in_force().is_some());
+        if is_linked {
+            self.replication.await_partners(Some(key), call.deadline).await;
         }
+
         let has_new_material = created.is_some()
             || matches!(
                 call.action,
                 Operation::ImportKeyMaterial | Operation::RotateKeyOnDemand
             );
-        if let Some(key) = key.filter(|_| has_new_material) {
+        if has_new_material {
             self.await_backup(key, call.deadline).await;
         }
-        Ok(changed)
     }
 
     /// Like [`Service::change`], for IAM resources and access keys. `parameters` are hashed into the
@@ -452,19 +467,12 @@ impl Service {
     pub async fn generate_material(&self, call: &Call, spec: KeySpec) -> Result<KeyMaterial, OperationError> {
         let keyring = Arc::clone(&self.keyring);
         let generate = move || keyring.with_rng(|rng| KeyMaterial::generate(spec, rng));
-        match spec.is_rsa() {
-            true => {
-                self.late_keys
-                    .take_or_generate(
-                        call,
-                        self.generation.select(spec == KeySpec::Rsa2048),
-                        spec,
-                        generate,
-                    )
-                    .await
-            }
-            false => Ok(generate()?),
+        if !spec.is_rsa() {
+            return Ok(generate()?);
         }
+
+        let pool = self.generation.select(spec == KeySpec::Rsa2048);
+        self.late_keys.take_or_generate(call, pool, spec, generate).await
     }
 
     /// Generates new material for `key` and wraps it under the region's wrapping key.

@@ -20,7 +20,11 @@ pub fn timestamp(at: Timestamp) -> prost_types::Timestamp {
 pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
     let key_state = state.key_state(key);
     let store = state.key_store_of(key);
-    let copies = key.multi_region.as_ref().filter(|_| key.owner().is_none());
+    let copies = if key.owner().is_none() {
+        key.multi_region.as_ref()
+    } else {
+        None
+    };
     let xks_key_id = key.store.as_ref().and_then(|store| store.xks_key_id.clone());
     let shows_material =
         key.spec == KeySpec::SymmetricDefault && key_state != KeyState::Creating && store.is_none();
@@ -36,10 +40,11 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         description: key.description.clone(),
         key_usage: key.usage.to_string(),
         key_state: key_state.as_str().to_owned(),
-        deletion_date: deletion
-            .and_then(|d| d.shown_date)
-            .filter(|_| !awaits_replicas)
-            .map(timestamp),
+        deletion_date: if awaits_replicas {
+            None
+        } else {
+            deletion.and_then(|d| d.shown_date).map(timestamp)
+        },
         origin: key.origin.to_string(),
         key_manager: if state.is_service_key(&key.name) {
             "AWS"
@@ -59,9 +64,11 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         multi_region: Some(copies.is_some()),
         multi_region_configuration: copies.map(|m| configuration(m, arn)),
         outage_protection: None,
-        pending_deletion_window_in_days: deletion
-            .filter(|_| awaits_replicas)
-            .and_then(|d| i32::try_from(d.pending_window_days).ok()),
+        pending_deletion_window_in_days: if awaits_replicas {
+            deletion.and_then(|d| i32::try_from(d.pending_window_days).ok())
+        } else {
+            None
+        },
         current_key_material_id: shows_material
             .then(|| key.current_material.map(|id| id.to_string()))
             .flatten(),

@@ -42,10 +42,16 @@ impl Rates {
     /// # Errors
     /// [`OperationError::Throttled`] if the account or the caller has exceeded its rate.
     pub(crate) fn count<A: CallAction>(&self, call: &Call<A>) -> Result<(), OperationError> {
-        match call.is_counted.swap(true, Ordering::Relaxed) || self.admit(call, 1) == 1 {
-            true => Ok(()),
-            false => Err(OperationError::Throttled(EXCEEDED.to_owned())),
+        let was_counted = call.is_counted.swap(true, Ordering::Relaxed);
+        if was_counted {
+            return Ok(());
         }
+
+        let admitted = self.admit(call, 1);
+        if admitted != 1 {
+            return Err(OperationError::Throttled(EXCEEDED.to_owned()));
+        }
+        Ok(())
     }
 
     /// Counts `wanted` calls like `call`, and returns how many of them are within the rate limits.
@@ -58,9 +64,10 @@ impl Rates {
             Action::Kmip(operation) => operation.uses_keys(),
             _ => false,
         };
-        let (of_account, of_caller) = match uses_keys {
-            true => (self.limits.uses_per_account, self.limits.uses_per_caller),
-            false => (self.limits.others_per_account, self.limits.others_per_caller),
+        let (of_account, of_caller) = if uses_keys {
+            (self.limits.uses_per_account, self.limits.uses_per_caller)
+        } else {
+            (self.limits.others_per_account, self.limits.others_per_caller)
         };
         // Check the caller first, so that a throttled caller does not consume the account's tokens.
         let wanted = self.take(wanted, (of_caller, uses_keys), || {

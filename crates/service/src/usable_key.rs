@@ -72,7 +72,8 @@ impl AuthorizedKey {
 
     /// Like [`Self::into_usable`], but also checks that the key's usage and spec support `algorithm`.
     pub fn into_usable_with<A: Algorithm>(self, algorithm: A) -> Result<CheckedKey, KmsError> {
-        let (spec, usage) = (self.row().spec, self.row().usage);
+        let spec = self.row().spec;
+        let usage = self.row().usage;
         if usage != A::USAGE {
             return Err(KmsError::InvalidKeyUsage(format!(
                 "{} key usage is {usage} which is not valid for {}.",

@@ -136,13 +136,14 @@ pub fn alias_name(text: &str) -> Result<AliasName, OperationError> {
     let name: AliasName = text.parse().map_err(|_| {
         // AWS's pattern allows a colon, but AWS then rejects it with a different message.
         let of_pattern = |c: char| c.is_ascii_alphanumeric() || matches!(c, ':' | '/' | '_' | '-');
-        match text.contains(':') && text.chars().all(of_pattern) {
-            true => KmsError::Validation(format!("{text} contains invalid characters for an alias")),
-            false => constraint(
+        if text.contains(':') && text.chars().all(of_pattern) {
+            KmsError::Validation(format!("{text} contains invalid characters for an alias"))
+        } else {
+            constraint(
                 "aliasName",
                 text,
                 "Member must satisfy regular expression pattern: ^[a-zA-Z0-9:/_-]+$",
-            ),
+            )
         }
     })?;
     Ok(name)
@@ -150,12 +151,12 @@ pub fn alias_name(text: &str) -> Result<AliasName, OperationError> {
 
 /// Checks that `TargetKeyId` is not an alias name. Returns the member name and the value.
 pub fn target_key(text: &str) -> Result<(&'static str, &str), KmsError> {
-    match text.starts_with("alias/") {
-        true => Err(KmsError::Validation(
+    if text.starts_with("alias/") {
+        return Err(KmsError::Validation(
             "Aliases must refer to keys. Not aliases".into(),
-        )),
-        false => Ok(("targetKeyId", text)),
+        ));
     }
+    Ok(("targetKeyId", text))
 }
 
 /// Parses a region parameter.

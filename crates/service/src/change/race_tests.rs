@@ -83,7 +83,8 @@ fn create(name: KeyName) -> Command {
 /// Deletes an alias while its key concurrently gets a policy with this `effect`.
 async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
     let call = call(Operation::DeleteAlias, LONG_WAIT);
-    let (account, key_id) = (call.account(), KeyId::uuid([7; 16]));
+    let account = call.account();
+    let key_id = KeyId::uuid([7; 16]);
     let key = KeyName { account, key_id };
     let alias: AliasName = "alias/a".parse().unwrap();
     let policy =

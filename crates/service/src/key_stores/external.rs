@@ -93,7 +93,8 @@ impl ExternalStores {
         xks_key_id: &str,
     ) -> Result<(), OperationError> {
         let refuse = |failure: Failure| failure.error(Purpose::CreateKey);
-        let (proxy, credential) = (self.proxy(store).map_err(refuse)?, self.credential(state, store)?);
+        let proxy = self.proxy(store).map_err(refuse)?;
+        let credential = self.credential(state, store)?;
         let metadata = principal_metadata(call, state);
         let caller = self.caller(&backend(store)?.uri_path, &credential, &metadata);
         Box::pin(proxy.check_key(&caller, xks_key_id))
@@ -112,10 +113,8 @@ impl ExternalStores {
     ) -> Result<Vec<u8>, OperationError> {
         let refuse = |failure: Failure| failure.error(Purpose::Cryptography);
         let (store, xks_key_id) = external_key(key)?;
-        let (proxy, credential) = (
-            self.proxy(store).map_err(refuse)?,
-            self.credential(key.state(), store)?,
-        );
+        let proxy = self.proxy(store).map_err(refuse)?;
+        let credential = self.credential(key.state(), store)?;
         let metadata = key_metadata(call, key);
         let caller = self.caller(&backend(store)?.uri_path, &credential, &metadata);
         let inner_digest = &external::inner_digest(inner);
@@ -157,10 +156,8 @@ impl ExternalStores {
             tag: tag.into(),
         };
         let (store, xks_key_id) = external_key(key)?;
-        let (proxy, credential) = (
-            self.proxy(store).map_err(refuse)?,
-            self.credential(key.state(), store)?,
-        );
+        let proxy = self.proxy(store).map_err(refuse)?;
+        let credential = self.credential(key.state(), store)?;
         let metadata = key_metadata(call, key);
         let caller = self.caller(&backend(store)?.uri_path, &credential, &metadata);
         let aad = external::aad(name, context, inner_digest);

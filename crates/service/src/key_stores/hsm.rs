@@ -136,7 +136,8 @@ impl HsmStores {
         let view = self.parts.raft.view();
         let store = current_row(&view.state, store.id, store.revision, ConnectionState::Connected)
             .ok_or("the key store is not connected")?;
-        let (config, password) = (self.config_of(store)?, self.password(&view.state, store)?);
+        let config = self.config_of(store)?;
+        let password = self.password(&view.state, store)?;
         let session = Session::start(&self.parts, config, &self.worker, store, &password);
         sessions.insert(store.id, Arc::clone(&session));
         Ok(session)
@@ -161,7 +162,10 @@ impl HsmStores {
             self.sessions().retain(|_, session| session.row().is_some());
             if !has_caught_up {
                 let has_stores = raft.view().state.key_stores().next().is_some();
-                has_caught_up = has_stores && raft.read(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
+                if has_stores {
+                    let read = raft.read(Instant::now() + PROPOSAL_TIMEOUT).await;
+                    has_caught_up = read.is_ok();
+                }
                 continue;
             }
             let view = raft.view();

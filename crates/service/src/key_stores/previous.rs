@@ -110,7 +110,8 @@ impl Service {
 
     /// Records that the caller has needed the previous KMS for a key.
     pub fn record_reader(&self, call: &Call, key: KeyName) {
-        let (principal, at) = (without_session(call.principal()), self.clock.now());
+        let principal = without_session(call.principal());
+        let at = self.clock.now();
         let is_recent = |known: &Reader| known.principal == principal && at.since_ms(known.at) < ACCURACY_MS;
         if self
             .node

@@ -33,7 +33,8 @@ pub(super) enum Length {
 
 /// Runs jobs until the pool is dropped.
 pub(super) fn run_worker(pool: &str, waiting: &Mutex<Receiver<Job>>, hold_max: Duration) {
-    let (mut held, mut held_since) = (Vec::<Reply>::new(), Instant::now());
+    let mut held = Vec::<Reply>::new();
+    let mut held_since = Instant::now();
     loop {
         // An idle thread keeps the lock while it waits, so a failure to lock suggests an empty queue.
         let next = waiting.try_lock().ok().and_then(|queue| queue.try_recv().ok());

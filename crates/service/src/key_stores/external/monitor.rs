@@ -224,7 +224,9 @@ impl ExternalStores {
         loop {
             sleep(self.reload_interval).await;
             for ((entry, endpoint), known) in self.endpoints.iter().zip(&mut versions) {
-                let (entry, endpoint, previous) = (entry.clone(), Arc::clone(endpoint), known.clone());
+                let entry = entry.clone();
+                let endpoint = Arc::clone(endpoint);
+                let previous = known.clone();
                 let reload = spawn_blocking(move || {
                     let current = entry.file_versions();
                     if current != previous {

@@ -51,13 +51,13 @@ impl Proxy {
         let call = async {
             let health = self.client.health(caller).await?;
             let managers = &health.ekm_fleet_details;
-            match managers
+            let are_all_unavailable = managers
                 .iter()
-                .all(|manager| manager.health_status == HealthStatus::Unavailable)
-            {
-                true => Err(Failure::KeyManagersUnavailable),
-                false => Ok(health),
+                .all(|manager| manager.health_status == HealthStatus::Unavailable);
+            if are_all_unavailable {
+                return Err(Failure::KeyManagersUnavailable);
             }
+            Ok(health)
         };
         self.observe(Operation::GetHealthStatus, caller, call).await
     }
@@ -102,9 +102,10 @@ impl Proxy {
     ) -> Result<Vec<u8>, Failure> {
         let call = async {
             let inner = self.client.decrypt(caller, key_id, aad, outer).await?;
-            match inner_digest(&inner) == *expected {
-                true => Ok(inner.to_vec()),
-                false => Err(Failure::InvalidInnerCiphertext),
+            if inner_digest(&inner) == *expected {
+                Ok(inner.to_vec())
+            } else {
+                Err(Failure::InvalidInnerCiphertext)
             }
         };
         self.observe(Operation::Decrypt, caller, call).await
@@ -139,7 +140,8 @@ impl Proxy {
     ) -> Result<T, Failure> {
         let started_at = Instant::now();
         let result = call.await;
-        let (store, name) = (&self.store, operation.name());
+        let store = &self.store;
+        let name = operation.name();
         let outcome = result.as_ref().map_or_else(Failure::outcome, |_| "ok");
         counter!("kms_xks_calls_total", "store" => Arc::clone(store), "operation" => name, "outcome" => outcome).increment(1);
         histogram!("kms_xks_call_seconds", "store" => Arc::clone(store), "operation" => name)

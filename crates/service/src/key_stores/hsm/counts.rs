@@ -45,7 +45,8 @@ pub(super) fn limit() -> u64 {
 impl EncryptionCounts {
     /// Checks that a key with `recorded` encryptions in the log may encrypt again. The error is the limit.
     pub(super) fn check(&self, key: KeyName, recorded: u64) -> Result<(), u64> {
-        let (mut counts, limit) = (self.lock(), limit());
+        let mut counts = self.lock();
+        let limit = limit();
         let total = recorded.saturating_add(counts.unflushed.get(&key).copied().unwrap_or(0));
         let has_room = counts.near_limit.len() < KEYS_NEAR_LIMIT_MAX;
         if total >= limit / 2 && (has_room || counts.near_limit.contains_key(&key)) {

@@ -52,7 +52,9 @@ impl HsmStores {
         match (session, self.config_of(store)) {
             (Some(session), _) => {
                 health.members = session.cluster.status().into_iter().map(member).collect();
-                let problems: Option<Vec<String>> = (health.members.iter())
+                let problems: Option<Vec<String>> = health
+                    .members
+                    .iter()
                     .map(|member| Some(format!("HSM {}: {}", member.name, member.problem.as_ref()?)))
                     .collect();
                 health.problem = problems.map(|problems| problems.join("; "));

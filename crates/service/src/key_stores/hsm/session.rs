@@ -114,9 +114,11 @@ impl Session {
             if deleted_count == 0 || last_checked.as_ref() == Some(&now) {
                 continue;
             }
-            match self.destroy_objects(&now.1).await {
-                true => last_checked = Some(now),
-                false => sleep(RETRY_PAUSE).await,
+            let is_complete = self.destroy_objects(&now.1).await;
+            if is_complete {
+                last_checked = Some(now);
+            } else {
+                sleep(RETRY_PAUSE).await;
             }
         }
     }
@@ -124,12 +126,17 @@ impl Session {
     /// Destroys the objects that have a tombstone. Returns whether the HSMs in service are known to have none
     /// left.
     async fn destroy_objects(&self, in_service: &BTreeSet<String>) -> bool {
-        let (mut present, mut is_complete) = (BTreeSet::new(), true);
+        let mut present = BTreeSet::new();
+        let mut is_complete = true;
         for (member, listed) in self.cluster.list_keys().await {
             is_complete &= listed.is_ok() || !in_service.contains(&member);
             present.extend(listed.unwrap_or_default());
         }
-        let deleted: Vec<String> = (self.parts.raft.view().state)
+        let deleted: Vec<String> = self
+            .parts
+            .raft
+            .view()
+            .state
             .deleted_hsm_keys_of(self.id)
             .map(|tombstone| object_name(self.id, tombstone.key.key_id))
             .filter(|name| present.contains(name))
