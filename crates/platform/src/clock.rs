@@ -125,7 +125,8 @@ impl Clock {
     /// Returns the region's time, if known. It is extrapolated with the monotonic clock, so a jump of the
     /// wall clock does not affect it.
     pub fn region(&self) -> Option<Timestamp> {
-        let (anchor, now) = (self.anchor()?, Instant::now());
+        let anchor = self.anchor()?;
+        let now = Instant::now();
         (now < anchor.at + ANCHOR_LIFETIME).then(|| anchor.time_at(now))
     }
 
@@ -143,7 +144,8 @@ impl Clock {
             return None;
         }
         let remaining = HOLD.checked_sub(self.steady_for(now));
-        remaining.filter(|_| now.since_ms(log_time) > LOG_TIME_STEP_MS_MAX)
+        let is_far_ahead = now.since_ms(log_time) > LOG_TIME_STEP_MS_MAX;
+        if is_far_ahead { remaining } else { None }
     }
 
     /// Returns the reading that this node reports to the others.

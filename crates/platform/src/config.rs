@@ -443,7 +443,8 @@ impl Config {
         }
         self.seal.resolve_paths(folder);
         let admin = &mut self.admin;
-        let (raft, replication) = (&mut self.raft, &mut self.replication);
+        let raft = &mut self.raft;
+        let replication = &mut self.replication;
         let of_http = self.http.iter_mut();
         let of_http = of_http.flat_map(|http| [http.certificate.as_mut(), http.key.as_mut()]);
         let lists = [&mut admin.crl, &mut raft.crl, &mut replication.crl];

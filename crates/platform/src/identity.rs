@@ -106,7 +106,12 @@ impl KmipClient {
     /// certificate, so that another account's home region cannot divert the device's keys.
     pub fn enrolled(state: &State, fingerprint: Fingerprint) -> Option<Self> {
         let mut enrolments = state.kmip_devices(fingerprint.0);
-        let (user, device) = enrolments.next().filter(|_| enrolments.next().is_none())?;
+        let (user, device) = enrolments.next()?;
+        let other_enrolment = enrolments.next();
+        if other_enrolment.is_some() {
+            return None;
+        }
+
         Some(Self {
             account: user.account,
             scope: device.scope.clone(),

@@ -46,7 +46,8 @@ impl StoreHealth {
     pub fn succeeded(&self, purpose: Purpose) {
         gauge!("kms_object_store_failing", "purpose" => purpose.as_str()).set(0);
         if let Some(failure) = self.lock().remove(&purpose) {
-            let (purpose, failed_for_s) = (purpose.as_str(), failure.since.elapsed().as_secs());
+            let purpose = purpose.as_str();
+            let failed_for_s = failure.since.elapsed().as_secs();
             tracing::info!(purpose, failed_for_s, "the object store works again");
         }
     }

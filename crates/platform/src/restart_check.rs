@@ -29,7 +29,8 @@ impl RestartCheck {
     /// Starts the task, which ends after the handle is dropped.
     pub fn start(config: &Config) -> Self {
         let (sender, latest) = watch::channel((Instant::now(), Vec::new()));
-        let (config, wanted) = (Arc::new(config.clone()), Arc::<Notify>::default());
+        let config = Arc::new(config.clone());
+        let wanted = Arc::<Notify>::default();
         let handle = Self {
             wanted: Arc::clone(&wanted),
             latest,

@@ -107,7 +107,8 @@ impl Authority {
 }
 
 fn seconds_from_now(seconds: i64) -> SystemTime {
-    let (now, apart) = (SystemTime::now(), Duration::from_secs(seconds.unsigned_abs()));
+    let now = SystemTime::now();
+    let apart = Duration::from_secs(seconds.unsigned_abs());
     if seconds < 0 { now - apart } else { now + apart }
 }
 

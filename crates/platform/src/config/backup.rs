@@ -120,13 +120,14 @@ impl Config {
             && let Some(folder) = backup.folder.as_ref().filter(|folder| !folder.is_dir())
         {
             let missing = format!("backup: the folder {} does not exist", folder.display());
-            match backup.creates_folder() {
-                true => found
+            if backup.creates_folder() {
+                found
                     .warnings
-                    .push(format!("{missing}, and the first backup will create it")),
-                false => found
+                    .push(format!("{missing}, and the first backup will create it"))
+            } else {
+                found
                     .problems
-                    .push(format!("{missing}, and backup.create_folder is false")),
+                    .push(format!("{missing}, and backup.create_folder is false"))
             }
         }
     }

@@ -77,9 +77,12 @@ impl TryFrom<String> for Origin {
             "http" => 80,
             _ => return Err(malformed()),
         };
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
-            Some((host, port)) => (host, port.parse::<u16>().map_err(|_| malformed())?),
-            None => (authority, default_port),
+
+        let (host, port) = match authority.rsplit_once(':') {
+            Some((host, port)) if !authority.ends_with(']') => {
+                (host, port.parse::<u16>().map_err(|_| malformed())?)
+            }
+            _ => (authority, default_port),
         };
         let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let ipv6 = in_brackets.and_then(|address| address.parse::<Ipv6Addr>().ok());
@@ -99,9 +102,10 @@ impl TryFrom<String> for Origin {
             ));
         }
         let host = ipv6.map_or_else(|| host.to_owned(), |address| format!("[{address}]"));
-        Ok(Self(match port == default_port {
-            true => format!("{scheme}://{host}"),
-            false => format!("{scheme}://{host}:{port}"),
+        Ok(Self(if port == default_port {
+            format!("{scheme}://{host}")
+        } else {
+            format!("{scheme}://{host}:{port}")
         }))
     }
 }

@@ -277,7 +277,8 @@ impl Config {
 }
 
 fn bounded(setting: &'static str, value: u64, range: RangeInclusive<u64>) -> Option<Problem> {
-    let (low, high) = (range.start(), range.end());
+    let low = range.start();
+    let high = range.end();
     (!range.contains(&value)).then(|| {
         (
             setting,

@@ -102,7 +102,7 @@ impl Wakeups {
 
     /// Starts waiting, unless a wakeup has arrived since the poll began.
     fn try_to_wait(&self) -> bool {
-        (self.state)
+        self.state
             .compare_exchange(Self::POLLING, Self::WAITING, Ordering::AcqRel, Ordering::Acquire)
             .is_ok()
     }

@@ -154,7 +154,11 @@ fn encode(message: &impl Message, bytes_max: usize) -> Result<Frame<Bytes>, Stat
 
 /// Returns the prefix of a message of `bytes`, with capacity for the message.
 fn prefix(bytes: usize, bytes_max: usize) -> Result<Vec<u8>, Status> {
-    let length = u32::try_from(bytes).ok().filter(|_| bytes <= bytes_max);
+    let length = if bytes <= bytes_max {
+        u32::try_from(bytes).ok()
+    } else {
+        None
+    };
     let length = length.ok_or_else(|| {
         Status::resource_exhausted(format!(
             "the response has {bytes} bytes, but the limit is {bytes_max} bytes"

@@ -21,7 +21,11 @@ pub fn timeout(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     // `parse` alone would accept a leading sign.
     let well_formed = digits.len() <= 8 && digits.bytes().all(|digit| digit.is_ascii_digit());
-    let number: u64 = digits.parse().ok().filter(|_| well_formed)?;
+    if !well_formed {
+        return None;
+    }
+
+    let number: u64 = digits.parse().ok()?;
     match unit {
         "H" => Some(Duration::from_secs(number * 3_600)),
         "M" => Some(Duration::from_secs(number * 60)),

@@ -73,7 +73,8 @@ pub fn serve<I: Send + Sync + 'static>(
                 Some(_) = open.join_next() => continue,
                 () = stop.cancelled() => break,
             };
-            let (handler, limits) = (Arc::clone(&handler), Arc::clone(&limits));
+            let handler = Arc::clone(&handler);
+            let limits = Arc::clone(&limits);
             open.spawn(serve_connection(
                 connection,
                 handler,

@@ -115,7 +115,8 @@ impl Protocols {
         let stream = Lingering::new(stream, stop.clone());
         let shared = Arc::new(Shared { api, open, stop });
         let service = {
-            let (activity, shared) = (Arc::clone(&activity), Arc::clone(&shared));
+            let activity = Arc::clone(&activity);
+            let shared = Arc::clone(&shared);
             service_fn(move |request: Request<Incoming>| {
                 let in_flight = InFlight::start(&activity);
                 let shared = Arc::clone(&shared);

@@ -68,7 +68,8 @@ impl Lines {
 
     /// Runs the writer thread. Its warning about dropped lines goes through the queue like any other line.
     pub(super) fn run_writer(&self, mut output: impl Write) {
-        let (mut reported, mut failed) = (0, false);
+        let mut reported = 0;
+        let mut failed = false;
         let mut waiting = self.waiting();
         loop {
             if let Some(line) = waiting.lines.pop_front() {

@@ -120,10 +120,13 @@ impl Repetitions {
         loop {
             thread::sleep(POLL_INTERVAL);
             for summary in self.due_summaries(Instant::now()) {
-                let (text, seconds, times) = (summary.text, summary.lasted.as_secs(), summary.times);
-                match summary.over {
-                    true => tracing::info!(seconds, times, "no longer: {text}"),
-                    false => tracing::warn!(seconds, times, "still: {text}"),
+                let text = summary.text;
+                let seconds = summary.lasted.as_secs();
+                let times = summary.times;
+                if summary.over {
+                    tracing::info!(seconds, times, "no longer: {text}");
+                } else {
+                    tracing::warn!(seconds, times, "still: {text}");
                 }
             }
         }

@@ -157,9 +157,10 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
             .peer_certificates()
             .unwrap_or_default()
             .to_vec();
-        let identified = match self.tls.accepts(&chain) {
-            true => (self.identify)(&self.tls, &chain, address),
-            false => Err(IdentityError::Revoked),
+        let identified = if self.tls.accepts(&chain) {
+            (self.identify)(&self.tls, &chain, address)
+        } else {
+            Err(IdentityError::Revoked)
         };
         let identity = match identified {
             Ok(identity) => identity,

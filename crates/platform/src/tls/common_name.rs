@@ -36,10 +36,10 @@ impl ClientCertVerifier for CommonNameVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chains.verify_client_cert(end_entity, intermediates, now)?;
-        match self.has_listed_name(end_entity) {
-            true => Ok(verified),
-            false => Err(CertificateError::NotValidForName.into()),
+        if !self.has_listed_name(end_entity) {
+            return Err(CertificateError::NotValidForName.into());
         }
+        Ok(verified)
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {

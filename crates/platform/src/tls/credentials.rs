@@ -230,10 +230,10 @@ impl Credentials {
     /// # Errors
     /// [`TlsError::DevelopmentCa`].
     pub fn reject_development_ca(&self) -> Result<(), TlsError> {
-        match self.issuers.iter().any(|i| is_development_ca(&i.certificate)) {
-            true => Err(TlsError::DevelopmentCa(self.ca_file().to_owned())),
-            false => Ok(()),
+        if self.issuers.iter().any(|i| is_development_ca(&i.certificate)) {
+            return Err(TlsError::DevelopmentCa(self.ca_file().to_owned()));
         }
+        Ok(())
     }
 
     /// Checks that the listener's own certificate is currently valid.
@@ -245,15 +245,15 @@ impl Credentials {
             not_before,
             not_after,
         } = &self.validity;
-        match self.validity.is_valid() {
-            true => Ok(()),
-            false => Err(file(
+        if !self.validity.is_valid() {
+            return Err(file(
                 &self.files.certificate,
                 format!(
                     "the certificate is valid from {not_before} to {not_after} only; renew it or check the clock"
                 ),
-            )),
+            ));
         }
+        Ok(())
     }
 
     /// When this listener's own certificate expires.

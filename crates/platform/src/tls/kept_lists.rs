@@ -95,7 +95,8 @@ impl ReloadingTls {
     pub(super) fn keep_list(&self, der: &[u8]) -> Option<SignedList> {
         let new = SignedList::verify(der, &self.authorities())?;
         let mut kept = self.kept();
-        if !new.serials.is_empty() && !kept.lists.iter().any(|old| old.includes(&new)) {
+        let revokes_more = !new.serials.is_empty() && !kept.lists.iter().any(|old| old.includes(&new));
+        if revokes_more {
             kept.lists.retain(|old| !new.includes(old));
             kept.lists.push(new.clone());
             kept.is_unsaved = true;
@@ -131,12 +132,15 @@ impl ReloadingTls {
 
     /// Saves the lists if they have changed. The caller must exclude other writers.
     pub(super) fn write_kept_lists(&self) -> Result<(), RenewalError> {
-        let Some(path) = self
-            .kept_path()
-            .filter(|_| std::mem::take(&mut self.kept().is_unsaved))
-        else {
+        let Some(path) = self.kept_path() else {
             return Ok(());
         };
+
+        // Clear the flag before reading the lists, so that a list that arrives during the write sets it again.
+        let was_unsaved = std::mem::take(&mut self.kept().is_unsaved);
+        if !was_unsaved {
+            return Ok(());
+        }
         let bytes: Vec<u8> = self
             .kept_lists()
             .iter()

@@ -300,7 +300,8 @@ fn load_valid(files: &TlsFiles, renewed: Option<&PathBuf>, mode: Mode) -> Result
 }
 
 fn stamp(files: &TlsFiles, renewed: Option<&PathBuf>) -> Stamp {
-    let (ca, crl) = (files.ca.as_ref(), files.crl.as_ref());
+    let ca = files.ca.as_ref();
+    let crl = files.crl.as_ref();
     [Some(&files.certificate), Some(&files.key), ca, crl, renewed].map(|path| {
         // Reading a pipe would consume its contents, or block.
         let path = path.filter(|path| path.is_file())?;
