@@ -81,7 +81,8 @@ impl Keyring {
     /// If the region is not bootstrapped or this node lacks its root key.
     pub fn next_wrapping_key(&self, state: &State) -> Result<WrappingKeyRow, OperationError> {
         self.check_root_key(state)?;
-        let (root, region) = (self.root_of(state)?, region_of(state)?);
+        let root = self.root_of(state)?;
+        let region = region_of(state)?;
         Ok(self.wrapping_key_row(&root, &region.cluster, &region.name, region.wrapping_key + 1)?)
     }
 
@@ -107,7 +108,8 @@ impl Keyring {
     /// # Errors
     /// If the region is not bootstrapped or the wrapping key cannot be unwrapped.
     pub fn wrap_mac_keys(&self, state: &State) -> Result<WrappedMaterial, OperationError> {
-        let (keys, region) = (self.mac_keys(state)?, region_of(state)?);
+        let keys = self.mac_keys(state)?;
+        let region = region_of(state)?;
         let key = self.wrapping_key(state, region.wrapping_key)?;
         Ok(WrappedMaterial {
             wrapping_key: key.id(),
@@ -139,7 +141,8 @@ impl Keyring {
             region: region.name.clone(),
             incarnation: region.incarnation,
         };
-        let (root, signing) = (self.root_of(state)?, self.signing_key(state)?);
+        let root = self.root_of(state)?;
+        let signing = self.signing_key(state)?;
         Ok(self.hpke_row(&root, &region.cluster, &owner, region.hpke_key + 1, now, &signing)?)
     }
 

@@ -100,10 +100,8 @@ impl Keyring {
                 MacKeys::unwrap(&key, region, &row.mac_keys.bytes)?
             }
             None => {
-                let (root, key) = (
-                    self.root_of(state)?,
-                    self.wrapping_key(state, region.wrapping_key)?,
-                );
+                let root = self.root_of(state)?;
+                let key = self.wrapping_key(state, region.wrapping_key)?;
                 MacKeys::derive(&root, &key, &region.cluster)?
             }
         });
@@ -243,7 +241,8 @@ impl Keyring {
         if let Some(cached) = self.cache().wrapping.get(&row.id) {
             return Ok(Arc::clone(cached));
         }
-        let (cluster, name) = (&region.cluster, &region.name);
+        let cluster = &region.cluster;
+        let name = &region.name;
         let key =
             self.root_that_wrapped(&row.wrapped)?
                 .unwrap_wrapping_key(cluster, name, row.id, &row.wrapped)?;

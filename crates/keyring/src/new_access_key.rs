@@ -58,8 +58,9 @@ impl NewAccessKey {
             .secret_pair
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
-        let secret = secret_pair.filter(|_| *id == self.id).map(|(secret, _)| secret);
-        let Some(secret) = secret else {
+        let is_own_key = *id == self.id;
+        let secret_pair = if is_own_key { secret_pair } else { None };
+        let Some((secret, _)) = secret_pair else {
             return Err(KmsError::AlreadyExists(format!(
                 "access key {id} was created by an earlier attempt of this request, and its secret is shown \
                  only once; if you did not receive the secret, delete the access key and create another"

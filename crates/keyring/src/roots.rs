@@ -98,7 +98,8 @@ impl Keyring {
     /// # Errors
     /// If this node lacks that root key, or a key cannot be unwrapped.
     pub fn verify_region_keys(&self, state: &State) -> Result<(), OperationError> {
-        let (root, region) = (self.root_of(state)?, region_of(state)?);
+        let root = self.root_of(state)?;
+        let region = region_of(state)?;
         self.keys_wrapped_by(state, &root, BTreeSet::new())?;
         for row in state.wrapping_keys() {
             self.unwrap_wrapping_key(region, row)?;
@@ -119,14 +120,15 @@ impl Keyring {
         new: &RootKey,
         members: BTreeSet<NodeId>,
     ) -> Result<CommitRootKey, OperationError> {
-        let (old, region) = (self.root_of(state)?, region_of(state)?);
+        let old = self.root_of(state)?;
+        let region = region_of(state)?;
         let rewrap = |purpose: &str, context: &[u8], wrapped: &[u8]| -> Result<Arc<[u8]>, CryptoError> {
             let secret = old.unwrap(purpose, context, wrapped)?;
             let wrapped = self.with_rng(|rng| new.wrap(purpose, context, secret.expose(), rng))?;
-            match new.unwrap(purpose, context, &wrapped)?.ct_eq(&secret) {
-                true => Ok(wrapped.into()),
-                false => Err(CryptoError::Unwrap),
+            if !new.unwrap(purpose, context, &wrapped)?.ct_eq(&secret) {
+                return Err(CryptoError::Unwrap);
             }
+            Ok(wrapped.into())
         };
         let mut wrapping_keys = Vec::new();
         for row in state.wrapping_keys() {
@@ -145,7 +147,8 @@ impl Keyring {
                 ..row.as_ref().clone()
             });
         }
-        let (place, signing) = (private_place(region), &region.signing_private_wrapped);
+        let place = private_place(region);
+        let signing = &region.signing_private_wrapped;
         Ok(CommitRootKey {
             new_key: new.id().0,
             members,

@@ -55,9 +55,10 @@ fn contexts<'a>(state: &'a State, row: &Row) -> Result<Vec<Context<'a>>, Operati
         .into_iter()
         .chain(others)
         .collect();
-    match contexts.len() == row.wrapped().len() {
-        true => Ok(contexts),
-        false => Err(KmsError::Internal("the contexts of a row's secrets are unknown".to_owned()).into()),
+    if contexts.len() == row.wrapped().len() {
+        Ok(contexts)
+    } else {
+        Err(KmsError::Internal("the contexts of a row's secrets are unknown".to_owned()).into())
     }
 }
 
@@ -143,9 +144,10 @@ impl Keyring {
         let rewrap = |(context, wrapped): (&Context<'_>, &WrappedMaterial)| {
             let secret = self.unwrap_in(state, context, wrapped)?;
             let rewrapped = self.wrap_in(state, context, secret.expose())?;
-            match self.unwrap_in(state, context, &rewrapped)?.ct_eq(&secret) {
-                true => Ok(rewrapped),
-                false => Err(OperationError::from(CryptoError::Unwrap)),
+            if self.unwrap_in(state, context, &rewrapped)?.ct_eq(&secret) {
+                Ok(rewrapped)
+            } else {
+                Err(OperationError::from(CryptoError::Unwrap))
             }
         };
         contexts(state, row)?

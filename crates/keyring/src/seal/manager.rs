@@ -208,13 +208,13 @@ impl SealManager {
 
     /// Fails if the configuration forbids new shares and passphrases, which give an operator the root key.
     pub fn check_new_secrets(&self) -> Result<(), OperationError> {
-        match self.store.config().allow_new_secrets {
-            true => Ok(()),
-            false => Err(conflict(
+        if !self.store.config().allow_new_secrets {
+            return Err(conflict(
                 "this node creates no shares and accepts no new passphrase, because seal.allow_new_secrets is \
                  false in its configuration",
-            )),
+            ));
         }
+        Ok(())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -124,7 +124,8 @@ impl Search<'_> {
 
     /// Prompts for shares, and for a passphrase if the operator has none. Returns `None` if that cannot help.
     fn prompt(&self, problem: &str) -> Option<Result<Secret, SealError>> {
-        let (has_shares, has_passphrase) = (self.has(Provider::Shamir), self.has(Provider::Passphrase));
+        let has_shares = self.has(Provider::Shamir);
+        let has_passphrase = self.has(Provider::Passphrase);
         if !(has_shares || has_passphrase) || !input::has_terminal() {
             return None;
         }
@@ -144,10 +145,8 @@ impl Search<'_> {
     }
 
     async fn open_with(&mut self, secret: &Secret) -> Result<Vec<RootKey>, SealError> {
-        let (mut seal, root) = match (
-            self.node.open_with_among(&self.seals, secret, self.wanted).await,
-            secret,
-        ) {
+        let opened = self.node.open_with_among(&self.seals, secret, self.wanted).await;
+        let (mut seal, root) = match (opened, secret) {
             // Shares need no seal, so those that were created after the backup open it too.
             (
                 Err(SealError::NoSuchSeal(_) | SealError::Share(ShareError::OtherSet { .. })),

@@ -69,7 +69,9 @@ impl SealManager {
                 sleep(RUNNING_INTERVAL).await;
             }
             let error = self.reconfigure().await.err();
-            if let Some(new) = error.as_ref().filter(|_| error != last_error) {
+            if error != last_error
+                && let Some(new) = &error
+            {
                 tracing::warn!(error = %new, "keeping the previous settings of the seals");
             }
             last_error = error;
@@ -121,13 +123,15 @@ impl State {
 
     /// Marks the seals whose next attempt is due as running, and returns them.
     fn start_due_attempts(&mut self) -> Vec<Seal> {
-        let (is_sealed, now) = (self.is_sealed(), Instant::now());
+        let is_sealed = self.is_sealed();
+        let now = Instant::now();
         let mut due = self.seals().to_vec();
         due.retain(|seal| {
-            let is_needed = match is_sealed {
-                true => !self.unsealing.has_key(seal.root_key),
+            let is_needed = if is_sealed {
+                !self.unsealing.has_key(seal.root_key)
+            } else {
                 // Listing a root key file has already read it.
-                false => seal.provider() != Provider::File,
+                seal.provider() != Provider::File
             };
             let is_due = self
                 .attempts_of(seal)

@@ -72,7 +72,8 @@ pub fn secret(submitted: Option<SealSecret>) -> Result<Option<Secret>, Operation
     let Some(SealSecret { shares, passphrase }) = submitted else {
         return Ok(None);
     };
-    let (texts, passphrase) = (Zeroizing::new(shares), passphrase.map(Zeroizing::new));
+    let texts = Zeroizing::new(shares);
+    let passphrase = passphrase.map(Zeroizing::new);
     let secret = match (texts.is_empty(), passphrase) {
         (false, None) => {
             let mut shares = Vec::new();

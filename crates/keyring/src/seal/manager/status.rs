@@ -47,7 +47,11 @@ impl State {
 
     /// Describes a root key file that lacks the key in use, such as a copy from before a rotation.
     fn file_with_other_key(&self) -> Option<String> {
-        let in_use = self.root_key().filter(|_| !self.is_sealed())?;
+        if self.is_sealed() {
+            return None;
+        }
+
+        let in_use = self.root_key()?;
         let files = || {
             self.seals()
                 .iter()
@@ -62,9 +66,13 @@ impl State {
     }
 
     fn status_of(&self, seal: &Seal) -> SealStatus {
-        let (provider, attempts) = (seal.provider(), self.attempts_of(seal));
+        let provider = seal.provider();
         // A root key file is listed only while it is readable, so an earlier failure no longer matters.
-        let attempts = attempts.filter(|_| provider != Provider::File);
+        let attempts = if provider == Provider::File {
+            None
+        } else {
+            self.attempts_of(seal)
+        };
         let problem = attempts.and_then(|attempts| attempts.problem.clone());
         let time = |ms: u64| (ms > 0).then(|| UNIX_EPOCH + Duration::from_millis(ms));
         let opened_at = attempts.and_then(|attempts| attempts.opened_at);

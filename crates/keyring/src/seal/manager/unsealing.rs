@@ -68,10 +68,14 @@ impl SealManager {
     fn wanted_key(&self, secret: &Secret) -> Option<RootKeyId> {
         let state = self.state();
         let is_second = matches!(secret, Secret::Passphrase(_)) && !state.unsealing.keys.is_empty();
+        if !is_second {
+            return None;
+        }
+
         let unopened = state
             .unopened_seals()
             .find(|seal| seal.provider() == Provider::Passphrase);
-        unopened.filter(|_| is_second).map(|seal| seal.root_key)
+        unopened.map(|seal| seal.root_key)
     }
 
     /// Whether an automatic seal that could yield a missing root key has yet to finish its first attempt.
@@ -146,9 +150,10 @@ impl State {
         }
         causes.extend(self.unusable_files.iter().map(ToString::to_string));
         if causes.is_empty() {
-            causes.push(match manual.is_empty() {
-                true => "the node has no seals yet".to_owned(),
-                false => "no seal opens automatically".to_owned(),
+            causes.push(if manual.is_empty() {
+                "the node has no seals yet".to_owned()
+            } else {
+                "no seal opens automatically".to_owned()
             });
         } else if !automatic.is_empty() || !self.unusable_files.is_empty() {
             causes.push("retrying".to_owned());
