@@ -134,6 +134,7 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
             )
             .is_ok()
         };
+
         self.state
             .sites()
             .map(|peer| peer.name.clone())
@@ -198,6 +199,7 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
         let decided = kms_authz::authorize(self.state, self.request(resource, grant));
         self.call
             .record_ruling(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling));
+
         decided.map_err(|denied| match denied.ruling().denial() {
             Some((_, Reason::NotAllowedForGuest)) => {
                 OperationError::Caused(denied.into(), Cause::GuestSession)
@@ -255,6 +257,7 @@ impl<'a> Authorizer<'a> {
         if self.resolve(&own).is_ok() {
             return (own, true);
         }
+
         let key = self.state.key_of_any_account(key_id);
         let arn = key.and_then(|key| self.state.key_arn(&key.name));
         let foreign = arn
@@ -375,6 +378,7 @@ impl<'a> Authorizer<'a> {
         if let Some(Ok(_)) = self.state.cached_reply(self.call.principal(), request) {
             return self.authorize(Resource::RetiredGrant(key));
         }
+
         let arn = self
             .state
             .key_arn(&key)
@@ -391,6 +395,7 @@ impl<'a> Authorizer<'a> {
 
     fn resolved(&self, resolved: Resolved, grant: Option<&Grant>) -> Result<AuthorizedKey, OperationError> {
         let allowed = self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?;
+
         let mut addressed_arn = None;
         if let Some(addressed) = &self.context.addressed_region {
             check_shared(self.state, &resolved, addressed)?;
@@ -400,6 +405,7 @@ impl<'a> Authorizer<'a> {
                 ..resolved.arn
             }));
         }
+
         if let Some(routing) = &self.call.routing {
             routing.record_key(self.call, &resolved.key);
         }

@@ -175,6 +175,7 @@ impl Service {
         let Some((key, copy)) = copy else {
             return Ok(());
         };
+
         // Not every reply has a stamp, and the key may have failed over, or even failed back, before the
         // request was repeated. In that case, check whether the change survived.
         let failed_over = copy
@@ -190,6 +191,7 @@ impl Service {
             }
         };
         let is_rolled_back = changed.is_repeated && failed_over && is_missing();
+
         let confirmation = |state: &State| match &changed.reply {
             Reply::SharedChanged(stamp) => state.confirmation(&key, stamp),
             _ if is_rolled_back => Confirmation::RolledBack,

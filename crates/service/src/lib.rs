@@ -304,6 +304,7 @@ impl Service {
         if matches!(spec, KeySpec::EccNistP256 | KeySpec::EccNistEdwards25519) {
             return Ok(operation(material));
         }
+
         let material = Arc::clone(material);
         let operation = move || operation(&material);
         if spec.is_rsa() {
@@ -340,6 +341,7 @@ impl Service {
     ) -> Result<AppliedChange<T>, OperationError> {
         self.rates.count(call)?;
         self.await_ready(call.deadline).await?;
+
         let change = ChangeRequest {
             call,
             request,
@@ -351,6 +353,7 @@ impl Service {
             decide(allowed)
         });
         let changed = changed.await?;
+
         self.confirm(call, &changed, decide).await?;
         self.await_copies(
             call,
@@ -418,6 +421,7 @@ impl Service {
     ) -> Result<AppliedChange<T>, OperationError> {
         self.rates.count(call)?;
         self.await_ready(call.deadline).await?;
+
         let change = ChangeRequest {
             call,
             request: request_key(call, parameters),

@@ -26,11 +26,13 @@ pub async fn ensure_service_key<A: CallAction>(
     if service.read(call, exists).await? {
         return Ok(());
     }
+
     let spec = KeySpec::SymmetricDefault;
     let material = service.keyring.with_rng(|rng| KeyMaterial::generate(spec, rng))?;
     let material_id = MaterialId(service.keyring.random_bytes());
     let key_id = KeyId::uuid(uuid::Uuid::new_v4().into_bytes());
     let key = KeyName { account, key_id };
+
     let decide = |allowed: &Authorized| {
         let origin = KeyOrigin::AwsKms;
         let wrapped = service
@@ -58,6 +60,7 @@ pub async fn ensure_service_key<A: CallAction>(
                 .wrapped_under(wrapping_key),
         )
     };
+
     let parameters = [
         ("Alias".to_owned(), alias.to_string()),
         ("Account".to_owned(), account.to_string()),
@@ -65,6 +68,7 @@ pub async fn ensure_service_key<A: CallAction>(
     service
         .change_iam(call, &parameters.into(), |authorizer| authorizer.caller(), decide)
         .await?;
+
     service.replication.await_partners(Some(key), call.deadline).await;
     service.await_backup(key, call.deadline).await;
     Ok(())

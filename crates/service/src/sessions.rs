@@ -105,12 +105,14 @@ pub fn credentials(
     stand_in: &StandIn,
 ) -> Result<Credentials, OperationError> {
     state.check_fence()?;
+
     let secret = keyring.with_rng(|rng| generate_access_key_secret(rng))?;
     let secret = String::from_utf8(secret.expose().to_vec());
     let secret = Zeroizing::new(
         secret.map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".into()))?,
     );
     let mut payload = payload_of(state, session, &secret);
+
     let peers = accepting_peers(state, session, stand_in);
     let mut encode = |padding: usize| -> Result<String, OperationError> {
         let json = |rest: &[u8]| {
@@ -124,6 +126,7 @@ pub fn credentials(
         let scope = (peers.as_slice(), session.via.is_some(), TOKEN_BYTES_MAX);
         Ok(STANDARD.encode(keyring.encrypt_session(state, session.id, json, scope)?))
     };
+
     let mut token = encode(0)?;
     if token.len() < token_chars_min {
         // Base64 turns 3 bytes into 4 characters.
@@ -218,6 +221,7 @@ pub fn verify_token(
     let opened = keyring.decrypt_session(state, id, &token)?;
     let mut payload: TokenPayload = serde_json::from_slice(opened.session.expose()).map_err(|_| invalid())?;
     let mut session = take_session(id, &mut payload).ok_or_else(invalid)?;
+
     let is_altered = payload
         .rest
         .as_ref()
@@ -225,6 +229,7 @@ pub fn verify_token(
     if is_altered || session.via.is_some() != opened.is_service_session {
         return Err(invalid());
     }
+
     let is_own = state.region().is_some_and(|region| region.name == opened.source);
     session.issuer = if is_own {
         Issuer::ThisRegion
@@ -236,6 +241,7 @@ pub fn verify_token(
     } else {
         return Err(invalid());
     };
+
     if session.expires_at <= now {
         return Err(OperationError::SessionExpired);
     }

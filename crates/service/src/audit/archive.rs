@@ -85,6 +85,7 @@ impl Audit {
                 None => sleep(JOIN_INTERVAL).await,
             }
         };
+
         let mut tick = interval(archiver.every);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut idle_until = Instant::now();
@@ -93,6 +94,7 @@ impl Audit {
             if !self.has_backlog() && started < idle_until {
                 continue;
             }
+
             loop {
                 let step = self.upload(archiver, &signer).await;
                 self.report(&health, step.as_ref().err());

@@ -122,10 +122,12 @@ impl Audit {
         if !is_new && seen.is_empty() {
             return;
         }
+
         let written = self.write_checkpoint(&self.trail, &own, seen.clone()).await;
         if written.is_none() {
             return;
         }
+
         {
             let mut heads = self.heads();
             heads.own = Some(own);
@@ -134,6 +136,7 @@ impl Audit {
                     .map(|head| ((head.region.clone(), head.node), head)),
             );
         }
+
         if let Err(error) = self.disk.save_trail_head(sequence, digest.0).await {
             tracing::warn!(%error, "cannot store the position of the audit trail in the data folder");
         }

@@ -110,6 +110,7 @@ async fn follow_until_removed(
     trails.push(node);
     let catch_up = || audit.catch_up_all(client, node, &trails);
     catch_up().await?;
+
     progress.send_replace(Progress::AwaitingRemoval);
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     while audit.is_member(node) {
@@ -119,6 +120,7 @@ async fn follow_until_removed(
         }
         sleep(PAUSE).await;
     }
+
     progress.send_replace(Progress::Copying);
     // Fetch once immediately, because an operator may now stop the node at any moment.
     let mut last_lines = catch_up().await;
@@ -126,6 +128,7 @@ async fn follow_until_removed(
         sleep(LAST_CALLS_DELAY).await;
         last_lines = catch_up().await;
     }
+
     for trail in &trails {
         if let Some((sequence, digest)) = block_in_place(|| audit.former.head(*trail))? {
             let note = Note::TrailCopied(Head {
@@ -251,6 +254,7 @@ impl Audit {
             // The source has expired lines since an earlier attempt. The gap would look like tampering.
             block_in_place(|| self.former.remove(trail))?;
         }
+
         let last = response.last;
         let mut lines = Vec::new();
         loop {
@@ -261,6 +265,7 @@ impl Audit {
                 block_in_place(|| self.former.append(trail, &lines))?;
                 lines.clear();
             }
+
             if is_done {
                 return Ok(());
             }

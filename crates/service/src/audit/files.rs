@@ -59,6 +59,7 @@ impl TrailFiles {
         let unusable = |error: &dyn std::fmt::Display| TrailOpenError::Unusable(error.to_string());
         let created = std::fs::create_dir_all(&folder);
         created.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
+
         let bytes_max = match config.audit.size_max_mib {
             Some(mib) => mib << 20,
             None => default_bytes_max(&folder),
@@ -66,12 +67,14 @@ impl TrailFiles {
         let reserve_bytes = (config.audit.reserve_mib << 20).min(bytes_max / SEGMENTS_MIN);
         let reserve = ReservedSpace::open(&folder, reserve_bytes, calls(&folder), DISK_FULL_MESSAGE)?;
         let reserve = Arc::new(reserve);
+
         let timer = Arc::<WriteTimer>::default();
         let monitor = Arc::new(DiskMonitor::start(&folder, Arc::clone(&timer))?);
         let former = FormerTrails::open(&folder);
         let former =
             former.map_err(|error| unusable(&format!("cannot read {}: {error}", folder.display())))?;
         let archive = super::archive::configured(config).map_err(|error| unusable(&error))?;
+
         let local = clock.clone();
         let agreed = clock.clone();
         let options = Options {
@@ -96,6 +99,7 @@ impl TrailFiles {
             release_memory: kms_platform::memory::release_unused,
             runtime: tokio::runtime::Handle::current(),
         };
+
         Ok(Self {
             archive,
             former,

@@ -57,6 +57,7 @@ impl Audit {
                 .iter()
                 .any(|member| member.node_id == *node && member.address == *address)
         });
+
         let mut channel_to = |node: u64, address: &String| {
             let key = (node, address.clone());
             if let Some(channel) = channels.get(&key) {
@@ -66,6 +67,7 @@ impl Audit {
             channels.insert(key, channel.clone());
             Ok(channel)
         };
+
         let others = others.into_iter().map(|member| {
             let channel = channel_to(member.node_id, &member.address);
             let client = channel.map(|channel| {
@@ -141,6 +143,7 @@ impl Audit {
         if id != node && !other_trails.contains(&id) {
             return Err(io::Error::other(format!("node {node} keeps no trail {id}")));
         }
+
         let own = if id == node {
             Some(&*self.trail)
         } else if id == changes_of(node) {
@@ -155,6 +158,7 @@ impl Audit {
             other_trails,
             archived: self.trail.status().archive.map_or(0, |status| status.archived),
         };
+
         while response.lines.len() < READ_BYTES {
             let read = own.map_or_else(
                 || self.former.read(id, response.next),

@@ -65,6 +65,7 @@ impl Audit {
             return Ok(None);
         }
         self.check_writable(&call.context.caller, action, call.action.is_change())?;
+
         let mut recording = Recording {
             audit: self,
             call,
@@ -133,6 +134,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
         self.awaits_outcome = false;
         let is_change = self.is_change;
         let has_changed = is_change && outcome.is_ok();
+
         if is_change {
             let is_refused = outcome.is_err_and(|error| matches!(error.outcome(), "refused" | "throttled"));
             self.audit.rations.record_outcome(
@@ -141,6 +143,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
                 is_refused,
             );
         }
+
         let entry = {
             let error = outcome.err().map(|error| describe(self.action, error));
             let shows_response = is_change || matches!(self.action, Action::Sts(_));
@@ -155,6 +158,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
             event.response_elements = self.audit.shortened(response.as_deref(), AUTHORIZED_BYTES_MAX);
             outcome_entry(event, self.outcome_record())
         };
+
         let audit = self.audit;
         async move {
             audit
@@ -172,6 +176,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
             slice.yield_if_over().await;
             entries.push(self.item_entry(group));
         }
+
         self.awaits_outcome = false;
         self.audit
             .write(entries)
@@ -185,6 +190,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
         let own = with_defaults(self.action.name(), group.request.audit_json());
         // The record of a cancellation needs the shared parameters.
         let shared = std::mem::replace(&mut self.parameters, own);
+
         let error = group.error.as_ref().map(|error| describe(self.action, error));
         let mut event = self.event(&self.audit.node.view().state, &group.rulings, error);
         let additional = event.additional_event_data.get_or_insert_default();
@@ -193,6 +199,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
             .foreign
             .is_some_and(|item| self.call.previous_responses().contains_key(&item));
         let entry = outcome_entry(event, Record::Plain);
+
         self.parameters = shared;
         entry
     }
@@ -327,6 +334,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
         let (code, message) = error.unzip();
         let additional = self.additional_data(state, decided, code.is_some());
         let resources = self.resources(state, decided);
+
         let mut event = Event {
             user_identity: Some(identity_of(&context.caller, &self.account, state)),
             event_source: source_of(self.action).into(),
@@ -349,6 +357,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
             recipient_account_id: self.account.as_str().into(),
             ..Event::new()
         };
+
         let is_failed_read = event.read_only && event.error_code.is_some();
         let bytes_max = if event.was_allowed() && !is_failed_read {
             AUTHORIZED_BYTES_MAX

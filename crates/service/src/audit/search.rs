@@ -193,6 +193,8 @@ impl Audit {
         let mut answers = self
             .search_on(sources.iter().copied().map(&build_request).collect())
             .await;
+
+        // Several members may keep a former node's trail. Search the longest copy.
         let mut longest: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         for (source, answer) in sources.iter().zip(&answers) {
             for (node, last) in answer.iter().flat_map(|answer| &answer.former_nodes) {
@@ -209,6 +211,7 @@ impl Audit {
             self.search_on(former.iter().copied().map(&build_request).collect())
                 .await,
         );
+
         sources.extend(former);
         sources.into_iter().zip(answers).collect()
     }
@@ -227,6 +230,7 @@ impl Audit {
                 copies.entry(event).or_default().push((index, *node));
             }
         }
+
         let mut dropped = BTreeSet::new();
         for ((id, arn), mut copies) in copies {
             let filter = AuditFilter {
@@ -242,11 +246,13 @@ impl Audit {
                 .map(|(source, before)| source.request(filter.clone(), *before, 1))
                 .collect();
             let later = self.search_on(requests).await;
+
             if later.iter().flatten().all(|answer| answer.lines.is_empty()) {
                 copies.pop();
             }
             dropped.extend(copies.into_iter().map(|(index, _)| index));
         }
+
         let mut indexes = 0..;
         events.retain(|_| indexes.next().is_some_and(|index| !dropped.contains(&index)));
     }
@@ -283,6 +289,7 @@ impl Audit {
     /// Fetches the next `limit` lines, and drops the duplicate events among them.
     async fn next_lines(&self, filter: &AuditFilter, position: &Position, limit: u32) -> Page {
         let answers = self.search_from(filter, position, limit).await;
+
         let mut page = Page {
             events: Vec::new(),
             next: None,
@@ -313,6 +320,7 @@ impl Audit {
                 }
             }
         }
+
         page.events = newest_first(page.events);
         // A node with further lines may have one that is newer than those which follow its last.
         let end = page
@@ -321,6 +329,7 @@ impl Audit {
             .position(|(node, line)| last_lines.contains(&(*node, line.sequence)));
         page.events
             .truncate(end.map_or(usize::MAX, |end| end + 1).min(limit as usize));
+
         for (node, line) in &page.events {
             let cursor = next.cursors.entry(*node).or_insert(line.sequence);
             *cursor = line.sequence.min(*cursor);
@@ -335,12 +344,14 @@ impl Audit {
             (is_full || found > taken).then_some((source, before))
         });
         let unfinished: Vec<(Source, u64)> = unfinished.collect();
+
         // Nodes of earlier releases ignore these criteria.
         let mut terms = terms_of(filter);
         terms.retain(|term| term.is_of_outcome());
         page.events
             .retain(|(_, line)| terms.is_empty() || has_all(&line.text, &terms));
         self.drop_duplicates(&mut page.events, filter, &unfinished).await;
+
         page.next = (!unfinished.is_empty()).then_some(next);
         page
     }

@@ -89,6 +89,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
     let alias: AliasName = "alias/a".parse().unwrap();
     let policy =
         format!(r#"{{"Statement":{{"Effect":"{effect}","Principal":"*","Action":"kms:*","Resource":"*"}}}}"#);
+
     let region = RacingRegion {
         state: Mutex::new(bootstrapped_state()),
         first: Command::PutKeyPolicy(PutKeyPolicy { key, policy }),
@@ -99,6 +100,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
         key,
         alias: alias.clone(),
     }));
+
     let change = ChangeRequest {
         call: &call,
         request: RequestKey {
@@ -113,6 +115,7 @@ async fn delete_alias(effect: &str) -> Result<Reply, OperationError> {
         account,
         alias: alias.clone(),
     });
+
     let changed = commit_change(
         &region,
         &change,

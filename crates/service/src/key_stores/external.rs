@@ -115,13 +115,16 @@ impl ExternalStores {
         let (store, xks_key_id) = external_key(key)?;
         let proxy = self.proxy(store).map_err(refuse)?;
         let credential = self.credential(key.state(), store)?;
+
         let metadata = key_metadata(call, key);
         let caller = self.caller(&backend(store)?.uri_path, &credential, &metadata);
+
         let inner_digest = &external::inner_digest(inner);
         let aad = external::aad(name, context, inner_digest);
         let outer = Box::pin(proxy.encrypt(&caller, xks_key_id, &aad, inner))
             .await
             .map_err(refuse)?;
+
         let parts = external::Parts {
             inner_digest,
             iv: &outer.iv,
@@ -155,9 +158,11 @@ impl ExternalStores {
             body: body.into(),
             tag: tag.into(),
         };
+
         let (store, xks_key_id) = external_key(key)?;
         let proxy = self.proxy(store).map_err(refuse)?;
         let credential = self.credential(key.state(), store)?;
+
         let metadata = key_metadata(call, key);
         let caller = self.caller(&backend(store)?.uri_path, &credential, &metadata);
         let aad = external::aad(name, context, inner_digest);

@@ -160,6 +160,7 @@ impl HsmStores {
             sleep(POLL_INTERVAL).await;
             attempts.retain(|_, attempt| !attempt.is_finished());
             self.sessions().retain(|_, session| session.row().is_some());
+
             if !has_caught_up {
                 let has_stores = raft.view().state.key_stores().next().is_some();
                 if has_stores {
@@ -168,6 +169,7 @@ impl HsmStores {
                 }
                 continue;
             }
+
             let view = raft.view();
             for store in view.state.key_stores().filter(|store| store.hsm().is_some()) {
                 match store.state {

@@ -44,10 +44,12 @@ pub(super) fn run_worker(pool: &str, waiting: &Mutex<Receiver<Job>>, hold_max: D
                 contain_panic(pool, reply);
             }
         }
+
         let wait = || waiting.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
         let Some(job) = next.or_else(wait) else {
             return;
         };
+
         let reply = contain_panic(pool, job.work).flatten();
         if held.is_empty() {
             held_since = Instant::now();

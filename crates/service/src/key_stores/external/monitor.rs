@@ -102,6 +102,7 @@ impl ExternalStores {
         loop {
             tick.tick().await;
             checks.retain(|_, check| !check.is_finished());
+
             let view = self.parts.raft.view();
             let mut active = BTreeSet::new();
             for store in view.state.key_stores().filter(|store| store.proxy().is_some()) {
@@ -118,6 +119,7 @@ impl ExternalStores {
                     checks.insert(store.id, tokio::spawn(check));
                 }
             }
+
             self.proxies().retain(|id, proxy| {
                 proxy.close_expired_connections();
                 let is_kept = active.contains(id) || checks.contains_key(id);
@@ -156,6 +158,7 @@ impl ExternalStores {
         let proxy = self
             .proxy(store)
             .map_err(|failure| connection_failure(&failure))?;
+
         let mut attempts = 0;
         let result = loop {
             let result = self.call_health(&proxy, state, store).await;
@@ -171,6 +174,7 @@ impl ExternalStores {
             }
             sleep(ATTEMPT_PAUSE).await;
         };
+
         let health = result.as_ref().ok();
         let status = ProxyStatus {
             address: proxy.endpoint().address().to_owned(),
@@ -181,6 +185,7 @@ impl ExternalStores {
                 .unwrap_or_default(),
             key_managers: health.map(key_managers).unwrap_or_default(),
         };
+
         set_gauges(store.id, status.certificate_expires_at, Some(store.secret_date));
         let checked = Checked {
             revision: store.revision,

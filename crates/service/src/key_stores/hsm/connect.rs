@@ -39,6 +39,7 @@ impl HsmStores {
                     return;
                 }
             };
+
             let is_leader = self.parts.raft.is_leader();
             if is_leader && !store.login_started {
                 match self.password(&view.state, store) {
@@ -53,6 +54,7 @@ impl HsmStores {
                 self.fail(store, ConnectionErrorCode::InternalError, detail.to_owned())
                     .await;
             }
+
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -78,6 +78,7 @@ impl HsmStores {
     pub async fn orphans(&self, store: &KeyStore) -> Result<ListOrphanedObjectsResponse, OperationError> {
         let session = self.session(store).map_err(OperationError::Unavailable)?;
         let mut response = ListOrphanedObjectsResponse::default();
+
         let mut holders: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (member, listed) in session.cluster.list_keys().await {
             match listed {
@@ -89,11 +90,13 @@ impl HsmStores {
                 Err(error) => response.not_searched.push(error.to_string()),
             }
         }
+
         // Read after listing, so that the keys that were created meanwhile are known.
         let view = self.parts.raft.read(Instant::now() + PROPOSAL_TIMEOUT).await?;
         for key in view.state.keys_in_store(store.id) {
             holders.remove(&object_name(store.id, key.name.key_id));
         }
+
         response
             .objects
             .extend(holders.into_iter().map(|(name, members)| OrphanedObject {

@@ -132,6 +132,7 @@ impl Session {
             is_complete &= listed.is_ok() || !in_service.contains(&member);
             present.extend(listed.unwrap_or_default());
         }
+
         let deleted: Vec<String> = self
             .parts
             .raft
