@@ -442,6 +442,7 @@ impl Config {
             cluster.resolve_paths(folder);
         }
         self.seal.resolve_paths(folder);
+
         let admin = &mut self.admin;
         let raft = &mut self.raft;
         let replication = &mut self.replication;
@@ -476,6 +477,7 @@ impl Config {
                     .and_then(|archive| archive.folder_mut()),
             )
             .chain(&mut self.audit.folder);
+
         let paths = [
             &mut self.data_dir,
             &mut admin.certificate,
@@ -488,6 +490,7 @@ impl Config {
             &mut replication.key,
             &mut replication.ca,
         ];
+
         for path in paths.into_iter().chain(optional) {
             // `join` leaves an absolute path unchanged.
             *path = folder.join(&*path);

@@ -178,6 +178,7 @@ impl FromStr for Identity {
             let allowed = |b: u8| b.is_ascii_alphanumeric() || b"+=,.@_-".contains(&b);
             (1..=64).contains(&name.len()) && name.bytes().all(allowed)
         };
+
         let (cluster, subject) = match parts.as_slice() {
             [cluster, "region", region, "node", id] => {
                 let region = region.parse().map_err(|_| malformed())?;
@@ -216,6 +217,7 @@ impl FromStr for Identity {
             }
             _ => return Err(malformed()),
         };
+
         if cluster.is_empty() {
             return Err(malformed());
         }

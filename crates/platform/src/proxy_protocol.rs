@@ -123,17 +123,20 @@ async fn read_source(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Soc
     if !fixed.starts_with(SIGNATURE) {
         return Err(HeaderError::Missing);
     }
+
     let [.., high, low] = fixed;
     let rest_bytes = usize::from(u16::from_be_bytes([high, low]));
     if rest_bytes > REST_BYTES_MAX {
         return Err(HeaderError::Malformed);
     }
+
     let mut bytes = fixed.to_vec();
     bytes.resize(FIXED_BYTES + rest_bytes, 0);
     stream
         .read_exact(&mut bytes[FIXED_BYTES..])
         .await
         .map_err(|_| HeaderError::Closed)?;
+
     let (header, _) =
         ProxyHeader::parse(&bytes, ParseConfig::default()).map_err(|_| HeaderError::Malformed)?;
     Ok(header.proxied_address().map(|addresses| addresses.source))

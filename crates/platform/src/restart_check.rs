@@ -35,6 +35,7 @@ impl RestartCheck {
             wanted: Arc::clone(&wanted),
             latest,
         };
+
         tokio::spawn(async move {
             let gauge = metrics::gauge!("kms_restart_problems");
             gauge.set(0.0);
@@ -42,6 +43,7 @@ impl RestartCheck {
                 gauge.set(problems.len() as f64);
                 sender.send_replace((Instant::now(), problems));
             };
+
             while !sender.is_closed() {
                 let _ = timeout(INTERVAL, wanted.notified()).await;
                 let config = Arc::clone(&config);
@@ -49,6 +51,7 @@ impl RestartCheck {
                 await_check(check, CHECK_DURATION_MAX, &publish).await;
             }
         });
+
         handle
     }
 

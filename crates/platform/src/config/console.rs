@@ -70,6 +70,7 @@ impl TryFrom<String> for Origin {
     fn try_from(text: String) -> Result<Self, String> {
         let malformed =
             || format!("{text:?} is not of the form https://HOST or https://HOST:PORT, without a path");
+
         let lower_case = text.strip_suffix('/').unwrap_or(&text).to_ascii_lowercase();
         let (scheme, authority) = lower_case.split_once("://").ok_or_else(malformed)?;
         let default_port = match scheme {
@@ -84,6 +85,7 @@ impl TryFrom<String> for Origin {
             }
             _ => (authority, default_port),
         };
+
         let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let ipv6 = in_brackets.and_then(|address| address.parse::<Ipv6Addr>().ok());
         let is_name = !host.is_empty()
@@ -93,6 +95,7 @@ impl TryFrom<String> for Origin {
         if port == 0 || !(is_name || ipv6.is_some()) {
             return Err(malformed());
         }
+
         let is_loopback = host == "localhost"
             || host.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback())
             || ipv6.is_some_and(|address| address.is_loopback());
@@ -101,6 +104,7 @@ impl TryFrom<String> for Origin {
                 "{text:?} must use https, because browsers can sign requests only over HTTPS or on localhost"
             ));
         }
+
         let host = ipv6.map_or_else(|| host.to_owned(), |address| format!("[{address}]"));
         Ok(Self(if port == default_port {
             format!("{scheme}://{host}")

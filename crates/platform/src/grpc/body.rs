@@ -101,16 +101,20 @@ impl<B> RequestBody<B> {
                 if self.received_bytes < PREFIX_BYTES {
                     break;
                 }
+
                 self.held_bytes = self.held_bytes.saturating_add(message_bytes(&self.prefix));
                 if self.held_bytes > self.limits.bytes_max {
                     return Err(oversized_request(self.held_bytes, self.limits.bytes_max));
                 }
             }
+
             let missing = PREFIX_BYTES + message_bytes(&self.prefix) - self.received_bytes;
             let Some(rest) = data.get(missing..) else {
                 self.received_bytes += data.len();
                 break;
             };
+
+            // The message is complete, and the rest belongs to the next one.
             data = rest;
             self.received_bytes = 0;
             if self.is_stream {

@@ -49,6 +49,7 @@ where
     B: http_body::Body<Data = Bytes, Error = Status> + Unpin,
 {
     check_uncompressed(headers)?;
+
     let mut first = Bytes::new();
     let mut joined: Option<SecretBuffer> = None;
     let mut is_complete = false;
@@ -63,6 +64,7 @@ where
         let received = joined.as_ref().map_or(&first[..], SecretBuffer::as_ref);
         is_complete = is_whole_message(received)?;
     }
+
     let mut received = joined.map_or(first, Bytes::from);
     match (is_complete, received.is_empty()) {
         (true, _) => Ok(received.split_off(PREFIX_BYTES)),

@@ -100,6 +100,7 @@ async fn serve_connection<I: Send + Sync + 'static>(
         identity,
         permit: _permit,
     } = connection;
+
     // Each connection has its own copy, so that threads do not contend for one reference count.
     let messages = Arc::new(messages);
     let stop_streams = stop.clone();
@@ -108,6 +109,7 @@ async fn serve_connection<I: Send + Sync + 'static>(
             Ok(timeout) => timeout,
             Err(violation) => return ready(Ok(violation.response())).left_future(),
         };
+
         let is_stream = streams::has_request_stream(request.uri().path());
         let is_endless = streams::is_endless(request.uri().path());
         let request = request.map(|body| RequestBody::new(body, Arc::clone(&messages), is_stream));
@@ -119,6 +121,7 @@ async fn serve_connection<I: Send + Sync + 'static>(
             .map(Ok::<_, Infallible>)
             .right_future()
     });
+
     let (executor, streams) = connection_task::executor();
     let quota = ReadQuota::default();
     let connection = http2::Builder::new(executor)
@@ -130,6 +133,7 @@ async fn serve_connection<I: Send + Sync + 'static>(
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .serve_connection(TokioIo::new(quota.limit(stream)), service);
+
     let until_closed = async {
         let mut connection = pin!(connection);
         tokio::select! {

@@ -114,6 +114,7 @@ impl Protocols {
         let activity = Arc::new(Activity::start(self.header_time, self.idle_time));
         let stream = Lingering::new(stream, stop.clone());
         let shared = Arc::new(Shared { api, open, stop });
+
         let service = {
             let activity = Arc::clone(&activity);
             let shared = Arc::clone(&shared);
@@ -136,6 +137,7 @@ impl Protocols {
             })
         };
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(stream), service));
+
         // `FuturesUnordered` polls this future only when it has been woken, instead of once for every packet.
         let mut interruption = FuturesUnordered::from_iter([async {
             tokio::select! {
@@ -152,6 +154,7 @@ impl Protocols {
                 Interruption::Graceful => {}
             },
         }
+
         connection.as_mut().graceful_shutdown();
         tokio::select! {
             _ = connection => {}

@@ -91,6 +91,7 @@ impl<A: RequestHandler> HttpServer<A> {
         let open = self.connections.register();
         // A failure here only costs latency.
         let _ = socket.set_nodelay(true);
+
         let address = tokio::select! {
             address = self.balancers.client_address(self.name, &mut socket, peer, self.handshake_time) => address,
             () = open.evicted() => None,
@@ -98,10 +99,12 @@ impl<A: RequestHandler> HttpServer<A> {
         let Some(address) = address else {
             return;
         };
+
         let api = Arc::clone(&self.api);
         let Some(tls) = &self.tls else {
             return self.protocols.serve((socket, address), api, open, stop).await;
         };
+
         let accepting = TlsAcceptor::from(tls.server_config()).accept(socket);
         let accepted = tokio::select! {
             accepted = tokio::time::timeout(self.handshake_time, accepting) => accepted,
@@ -111,6 +114,7 @@ impl<A: RequestHandler> HttpServer<A> {
             Ok(stream) => stream,
             Err(error) => return self.report_failed_handshake(address, &error),
         };
+
         match stream.get_ref().1.peer_certificates().map(<[_]>::to_vec) {
             None => self.protocols.serve((stream, address), api, open, stop).await,
             Some(chain) => {

@@ -75,6 +75,7 @@ impl Lines {
             if let Some(line) = waiting.lines.pop_front() {
                 waiting.bytes -= line.len();
                 drop(waiting);
+
                 // A failed write may have left a partial line, so start a new one.
                 let begin: &[u8] = if failed { b"\n" } else { b"" };
                 let written = output
@@ -82,9 +83,11 @@ impl Lines {
                     .and_then(|()| output.write_all(line.as_bytes()));
                 failed = written.is_err();
                 self.lost.fetch_add(failed.into(), Ordering::Relaxed);
+
                 waiting = self.waiting();
                 continue;
             }
+
             let lost = self.lost();
             if lost > reported && !failed {
                 drop(waiting);
@@ -96,6 +99,7 @@ impl Lines {
                 waiting = self.waiting();
                 continue;
             }
+
             waiting.idle = true;
             self.changed.notify_all();
             waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);

@@ -115,6 +115,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
                 .increment(1);
             return;
         };
+
         let acceptor = Arc::clone(self);
         tokio::spawn(async move {
             let address = acceptor
@@ -124,6 +125,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
             let Some(address) = address else {
                 return;
             };
+
             match acceptor.admit(socket, address, permit).await {
                 Ok(connection) => {
                     drop(handshake);
@@ -151,6 +153,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
             .await
             .map_err(|_| "the TLS handshake timed out".to_owned())?
             .map_err(|e| e.to_string())?;
+
         let chain = stream
             .get_ref()
             .1
@@ -173,6 +176,7 @@ impl<I: Clone + Send + Sync + 'static> Acceptor<I> {
                 return Err(reason);
             }
         };
+
         if self.name == "admin" {
             self.tls.remember_peer(&chain);
         }

@@ -172,6 +172,7 @@ impl Target {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(STALL_TIMEOUT))?;
+
         let name = ServerName::try_from(self.dns_name.clone()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(Arc::new(self.client_config()?));
         let stream = connector.connect(name, socket).await.map_err(|error| {
@@ -187,6 +188,7 @@ impl Target {
             }
             io::Error::new(error.kind(), text)
         })?;
+
         let chain = stream
             .get_ref()
             .1

@@ -30,6 +30,7 @@ impl SignedList {
         let Ok(([], list)) = CertificateRevocationList::from_der(der) else {
             return None;
         };
+
         let authority = authorities
             .iter()
             .filter_map(|ca| renewal::parse(ca).ok())
@@ -39,6 +40,7 @@ impl SignedList {
                     .any(|name| name.as_str() == Ok(SETUP_ORGANIZATION))
                     && renewal::verifies(ca, list.tbs_cert_list.as_ref(), &list.signature_value.data)
             })?;
+
         Some(Self {
             der: der.into(),
             id: Sha256::digest(der).into(),
@@ -94,6 +96,7 @@ impl ReloadingTls {
     /// an untrusted CA.
     pub(super) fn keep_list(&self, der: &[u8]) -> Option<SignedList> {
         let new = SignedList::verify(der, &self.authorities())?;
+
         let mut kept = self.kept();
         let revokes_more = !new.serials.is_empty() && !kept.lists.iter().any(|old| old.includes(&new));
         if revokes_more {
@@ -118,6 +121,7 @@ impl ReloadingTls {
         let Some(path) = self.kept_path().filter(|path| path.exists()) else {
             return;
         };
+
         let bytes = std::fs::read(&path).unwrap_or_default();
         let mut rest = bytes.as_slice();
         while let Ok((after, _)) = CertificateRevocationList::from_der(rest) {
@@ -125,6 +129,7 @@ impl ReloadingTls {
             rest = after;
         }
         self.kept().is_unsaved = false;
+
         if bytes.is_empty() || !rest.is_empty() {
             tracing::error!(path = %path.display(), "cannot read all saved revocation lists");
         }
@@ -141,12 +146,14 @@ impl ReloadingTls {
         if !was_unsaved {
             return Ok(());
         }
+
         let bytes: Vec<u8> = self
             .kept_lists()
             .iter()
             .flat_map(|list| list.der.iter().copied())
             .collect();
         let stored = renewal::store(&path, &bytes);
+
         let mut kept = self.kept();
         kept.has_save_failed = stored.is_err();
         kept.is_unsaved |= stored.is_err();
@@ -159,6 +166,7 @@ impl ReloadingTls {
         if crate::faults::hides_revocations() {
             return Vec::new();
         }
+
         let kept = self.kept_lists();
         let summarize = |(issuer, configured): ([u8; 32], &BTreeSet<Vec<u8>>)| {
             let lists = kept.iter().filter(|list| list.issuer == issuer);
@@ -169,6 +177,7 @@ impl ReloadingTls {
             let digest = serials.iter().fold(Sha256::new(), |hash, serial| {
                 hash.chain_update([serial.len() as u8]).chain_update(serial)
             });
+
             let failures = self.kept();
             Revoked {
                 issuer,
@@ -178,6 +187,7 @@ impl ReloadingTls {
                 has_sharing_failed: failures.unshared.contains(&issuer),
             }
         };
+
         self.current()
             .credentials
             .revoked_serials()
