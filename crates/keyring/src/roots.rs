@@ -130,6 +130,7 @@ impl Keyring {
             }
             Ok(wrapped.into())
         };
+
         let mut wrapping_keys = Vec::new();
         for row in state.wrapping_keys() {
             let context = RootKey::wrapping_key_context(&region.cluster, &region.name, row.id);
@@ -139,6 +140,7 @@ impl Keyring {
                 ..row.as_ref().clone()
             });
         }
+
         let mut hpke_keys = Vec::new();
         for row in state.hpke_keys() {
             let place = private_place(region).number(row.id);
@@ -147,6 +149,7 @@ impl Keyring {
                 ..row.as_ref().clone()
             });
         }
+
         let place = private_place(region);
         let signing = &region.signing_private_wrapped;
         Ok(CommitRootKey {

@@ -59,13 +59,16 @@ impl Keyring {
         let wrapping_key = self.wrapping_key(state, region.wrapping_key)?;
         let own =
             self.with_rng(|rng| wrapping_key.wrap(PURPOSE, place(region, id).as_bytes(), key.bytes(), rng))?;
+
         let mut encrypt_part = |rest: &[u8]| -> Result<Vec<u8>, OperationError> {
             let session = session(digest(&SHA256, rest).as_ref())?;
             let mut part = Vec::new();
             push(&mut part, &self.with_rng(|rng| key.encrypt(id, &session, rng))?);
             Ok(part)
         };
+        // Leave room for the session, which is encrypted last because it covers the rest of the token.
         let bytes_max = bytes_max.saturating_sub(encrypt_part(&[])?.len());
+
         let mut token = Vec::new();
         let version = if is_service_session {
             SERVICE_SESSION_VERSION
@@ -76,6 +79,7 @@ impl Keyring {
             push(&mut token, part);
         }
         let session_at = token.len();
+
         for peer in peers {
             let frame = self.encrypt_session_key(state, peer, id, &key)?;
             let before = token.len();
@@ -86,6 +90,7 @@ impl Keyring {
                 break;
             }
         }
+
         let ciphertext = encrypt_part(&token)?;
         token.splice(session_at..session_at, ciphertext);
         Ok(token)
@@ -137,10 +142,12 @@ impl Keyring {
             return Err(invalid());
         };
         let is_service_session = *version == SERVICE_SESSION_VERSION;
+
         let mut rest = Vec::with_capacity(token.len());
         for part in [version, source, own].into_iter().chain(others) {
             push(&mut rest, part);
         }
+
         let source: RegionName = std::str::from_utf8(source)
             .ok()
             .and_then(|name| name.parse().ok())
@@ -160,6 +167,7 @@ impl Keyring {
             let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
             self.decrypt_session_key(state, peer, id, frame.ok_or_else(invalid)?[1])
         };
+
         let session = key
             .and_then(|key| key.decrypt(id, ciphertext))
             .map_err(|_| invalid())?;
@@ -183,6 +191,7 @@ impl Keyring {
         let region = state.region().ok_or(CryptoError::PeerFrame)?;
         let source = incarnation_of_peer(peer);
         let destination = incarnation_of_region(region);
+
         let cache_fields = Fields::new(PLACE_LABEL)
             .incarnation(&source.incarnation)
             .incarnation(&destination.incarnation)
@@ -194,6 +203,7 @@ impl Keyring {
         if let Some(key) = self.session_keys.get(&cache_key) {
             return Ok(key);
         }
+
         let place = SessionKeyContext {
             cluster: &region.cluster,
             source: &source,
@@ -205,6 +215,7 @@ impl Keyring {
         let pair = self.unwrap_hpke_key(region, row)?;
         let signed_by = RegionVerifyingKey::from_bytes(peer.signing_public);
         let key = Arc::new(SessionKey::decrypt_from(frame, &place, &pair, &signed_by)?);
+
         self.session_keys.insert(cache_key, Arc::clone(&key));
         Ok(key)
     }

@@ -109,6 +109,7 @@ impl SealManager {
         let _listing = self.listing.lock().await;
         let store = self.store.clone();
         let (listed, (files, unusable_files)) = blocking(move || (store.list(), store.file_seals())).await?;
+
         self.update(|state| {
             state
                 .expected_files
@@ -122,10 +123,12 @@ impl SealManager {
             };
             state.attempts.retain(|key, _| is_listed(key));
             state.unsealing.drop_keys_without_seal(&seals);
+
             state.problem = listed.as_ref().err().map(ToString::to_string);
             state.unusable_files = unusable_files;
             state.seals = Some(seals);
         });
+
         listed.map_err(refusal)
     }
 

@@ -160,10 +160,12 @@ impl Search<'_> {
                 root.id()
             )));
         }
+
         seal.tested_at_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).ok();
         self.seals
             .retain(|other| (&other.name, other.root_key) != (&seal.name, seal.root_key));
         self.seals.push(seal);
+
         let mut keys = vec![root];
         // During a root key rotation, one passphrase may open the seals of both keys.
         if self.wanted.is_none() && matches!(secret, Secret::Passphrase(_)) {

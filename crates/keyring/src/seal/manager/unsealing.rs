@@ -138,6 +138,7 @@ impl State {
                 None => format!("{opened}, and the node is starting"),
             });
         }
+
         let (automatic, manual): (Vec<&Seal>, Vec<&Seal>) = self
             .unopened_seals()
             .partition(|seal| seal.provider().is_automatic());
@@ -149,6 +150,7 @@ impl State {
             causes.push(format!("{seal}: {problem}"));
         }
         causes.extend(self.unusable_files.iter().map(ToString::to_string));
+
         if causes.is_empty() {
             causes.push(if manual.is_empty() {
                 "the node has no seals yet".to_owned()
@@ -158,6 +160,7 @@ impl State {
         } else if !automatic.is_empty() || !self.unusable_files.is_empty() {
             causes.push("retrying".to_owned());
         }
+
         let has = |provider| manual.iter().any(|seal| seal.provider() == provider);
         let has_nothing = self.seals().is_empty() && self.problem.is_none() && self.unusable_files.is_empty();
         let purpose = match (has(Provider::Shamir), has(Provider::Passphrase)) {
