@@ -8,7 +8,7 @@ use kms_domain::vocabulary::KmipOperation;
 pub const UNKNOWN_OPERATION: &str = "Unknown";
 
 /// The action of a call. Each API has its own type, which knows its operations.
-pub trait CallAction: Copy + Into<Action> {
+pub trait CallAction: Copy + Sync + Into<Action> {
     /// Whether the action can change the state. The audit trail then records an intent before it runs.
     fn is_change(self) -> bool;
 

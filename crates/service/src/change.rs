@@ -3,28 +3,24 @@
 //! A caller must never be told that nothing happened if the change may have been applied. Once a proposal has
 //! been applied or has an unknown outcome, every later failure is reported as [`OperationError::Unknown`].
 
+mod commit;
+
+use crate::CallAction;
 use crate::authorization::{AuthorizedKey, Authorizer};
 use crate::call::{Call, RequestId};
-use crate::{CallAction, DECISION_AGE_MAX};
+use commit::Commit;
+use futures_util::future::BoxFuture;
 use kms_authz::{Action, Authorized};
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::{Timestamp, WrappingKeyId};
-use kms_domain::{Command, Guard, KmsError, Proposal, Reply, State};
+use kms_domain::{Command, Guard, Proposal, Reply, State};
 use kms_platform::errors::OperationError;
 use kms_raft::{Applied, Node, ProposeError, ReadError, View};
 use prost::Message;
 use sha2::{Digest, Sha256};
-use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
-
-/// The maximum number of proposals for one change. A retry follows a stale guard or an unknown outcome.
-const ATTEMPTS_MAX: u32 = 8;
-
-/// The pause before retrying a proposal whose outcome is unknown.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// An authorized command, with the guard that must still hold when it is applied.
 #[derive(Debug)]
@@ -124,32 +120,36 @@ fn request_key_with<A: CallAction>(
 }
 
 /// The Raft operations that a change needs. This is a trait so that tests can inject a failure at each step.
-pub trait Region {
+pub trait Region: Sync {
     /// Performs a linearizable read.
-    fn read(&self, deadline: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send;
+    fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>>;
 
     /// Returns the latest local view, which may be stale.
     fn view(&self) -> Arc<View>;
 
     /// Proposes through the leader and waits until the proposal is applied.
-    fn propose(
-        &self,
-        proposal: &Proposal,
+    fn propose<'a>(
+        &'a self,
+        proposal: &'a Proposal,
         deadline: Instant,
-    ) -> impl Future<Output = Result<Applied, ProposeError>> + Send;
+    ) -> BoxFuture<'a, Result<Applied, ProposeError>>;
 }
 
 impl Region for Node {
-    fn read(&self, deadline: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send {
-        Self::read(self, deadline)
+    fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>> {
+        Box::pin(Self::read(self, deadline))
     }
 
     fn view(&self) -> Arc<View> {
         Self::view(self)
     }
 
-    async fn propose(&self, proposal: &Proposal, deadline: Instant) -> Result<Applied, ProposeError> {
-        Self::propose(self, proposal, deadline).await
+    fn propose<'a>(
+        &'a self,
+        proposal: &'a Proposal,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Applied, ProposeError>> {
+        Box::pin(Self::propose(self, proposal, deadline))
     }
 }
 
@@ -165,132 +165,36 @@ pub struct ChangeRequest<'a, A> {
     pub now: &'a (dyn Fn() -> Timestamp + Sync),
 }
 
-/// The outcome of one attempt.
-enum Attempt<T> {
-    /// The request was applied or rejected, by this attempt or by an earlier one.
-    Completed(Result<Reply, KmsError>, T, ResultLocation),
-    /// The guard was stale, so nothing was changed.
-    Stale,
-    /// The proposal may still take effect.
-    Unknown(String),
-}
-
-/// Where the result is visible: in the view that held the stored reply, or from a log index onward.
-enum ResultLocation {
-    In(Arc<View>),
-    At(u64),
-}
-
 /// Authorizes, builds and proposes a change until it has a definite result, and returns that result with a
 /// view that includes the change.
 ///
 /// `authorize` is a separate step so that a repeated request is authorized again before it receives the
 /// stored reply.
 pub async fn commit_change<A: CallAction, T>(
-    region: &impl Region,
+    region: &dyn Region,
     change: &ChangeRequest<'_, A>,
     authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
     decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
 ) -> Result<AppliedChange<T>, OperationError> {
-    let deadline = change.deadline;
-    let mut unknown = None;
-    for number in 0..ATTEMPTS_MAX {
-        match attempt(region, change, number == 0, &authorize, &decide).await {
-            Ok(Attempt::Completed(Err(refused), ..)) => return Err(refused.into()),
-            Ok(Attempt::Completed(Ok(reply), allowed, location)) => {
-                let is_repeated = matches!(location, ResultLocation::In(_));
-                change.call.record_log_index(match &location {
-                    ResultLocation::In(view) => view.applied_index().unwrap_or(0),
-                    ResultLocation::At(log_index) => *log_index,
-                });
-                let view = match location {
-                    ResultLocation::In(view) => view,
-                    ResultLocation::At(log_index) => view_at(region, log_index, deadline).await?,
-                };
-                return Ok(AppliedChange {
-                    reply,
-                    allowed,
-                    is_repeated,
-                    view,
-                });
-            }
-            Ok(Attempt::Stale) => {}
-            // The idempotency key makes it safe to propose the same request again.
-            Ok(Attempt::Unknown(reason)) if Instant::now() + RETRY_PAUSE < deadline => {
-                unknown = Some(reason);
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-            Ok(Attempt::Unknown(reason)) => return Err(OperationError::Unknown(reason)),
-            Err(failed) => return Err(unknown.map_or(failed, OperationError::Unknown)),
+    // This loop is compiled for every operation, so it only calls the closures. `Commit` cannot keep them as
+    // trait objects across an `await`, because they need not be `Sync`.
+    let mut commit = Commit::new(region, change);
+    loop {
+        let view = commit.begin_attempt().await?;
+        let allowed =
+            authorize(&Authorizer::new(change.call, &view.state)).map_err(|error| commit.failure(error))?;
+        let plan = commit.plan(&view.state, &|| decide(&allowed))?;
+
+        let applied = commit.attempt(view, plan).await?;
+        if let Some(applied) = applied {
+            return Ok(AppliedChange {
+                reply: applied.reply,
+                allowed,
+                is_repeated: applied.is_repeated,
+                view: applied.view,
+            });
         }
     }
-    let busy = || {
-        OperationError::Unavailable(
-            "the change conflicted with concurrent changes to the same resource; try again".into(),
-        )
-    };
-    Err(unknown.map_or_else(busy, OperationError::Unknown))
-}
-
-async fn attempt<A: CallAction, T>(
-    region: &impl Region,
-    change: &ChangeRequest<'_, A>,
-    is_first: bool,
-    authorize: impl Fn(&Authorizer<'_, A>) -> Result<T, OperationError>,
-    decide: impl Fn(&T) -> Result<AuthorizedChange, OperationError>,
-) -> Result<Attempt<T>, OperationError> {
-    let call = change.call;
-    let view = match call.read_at {
-        // Authentication has just read a linearizable view, and the local view is at least as new.
-        Some(read_at) if is_first && read_at.elapsed() <= DECISION_AGE_MAX => region.view(),
-        _ => region.read(change.deadline).await?,
-    };
-    call.clear_rulings();
-    let allowed = authorize(&Authorizer::new(call, &view.state))?;
-    if let Some(remembered) = view.state.cached_reply(call.principal(), &change.request) {
-        return Ok(Attempt::Completed(remembered, allowed, ResultLocation::In(view)));
-    }
-    let mut decided = decide(&allowed)?;
-    view.state.check_may_hold(&decided.command)?;
-    for ruling in call.rulings().iter() {
-        decided.extend_guard(&ruling.guard(&view.state));
-    }
-    let proposal = Proposal {
-        time: (change.now)(),
-        principal: Some(call.principal().clone()),
-        request: Some(change.request.clone()),
-        guard: Guard {
-            decided_at: (change.now)(),
-            ..decided.guard
-        },
-        command: decided.command,
-    };
-    match region.propose(&proposal, change.deadline).await {
-        Ok(applied) => Ok(match applied.reply {
-            Err(KmsError::StaleGuard) => Attempt::Stale,
-            reply => Attempt::Completed(reply, allowed, ResultLocation::At(applied.log_index)),
-        }),
-        Err(ProposeError::Unknown(reason)) => Ok(Attempt::Unknown(reason)),
-        Err(failed) => Err(failed.into()),
-    }
-}
-
-/// Returns a view that has applied `log_index`. The change is already committed, so a failure here is
-/// reported as an unknown outcome.
-async fn view_at(
-    region: &impl Region,
-    log_index: u64,
-    deadline: Instant,
-) -> Result<Arc<View>, OperationError> {
-    let view = region.view();
-    if view.applied_index() >= Some(log_index) {
-        return Ok(view);
-    }
-    region.read(deadline).await.map_err(|error| {
-        OperationError::Unknown(format!(
-            "the change was committed, but this node cannot read the result: {error}"
-        ))
-    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::testing::{LONG_WAIT, call};
+use futures_util::future::BoxFuture;
 use kms_authz::Authorized;
 use kms_domain::model::command::{
     CreateKey, DeleteAlias, NewMaterial, PutKeyPolicy, RaiseFeatureLevel, SetAlias,
@@ -13,7 +14,7 @@ use kms_domain::{Command, Guard, Operation, Proposal, Reply, State};
 use kms_keyring::testing::bootstrapped_state;
 use kms_platform::errors::OperationError;
 use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};
-use std::future::{Future, ready};
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
@@ -37,8 +38,8 @@ impl RacingRegion {
 }
 
 impl Region for RacingRegion {
-    fn read(&self, _: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send {
-        ready(Ok(self.view()))
+    fn read(&self, _: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>> {
+        Box::pin(ready(Ok(self.view())))
     }
 
     fn view(&self) -> Arc<View> {
@@ -49,14 +50,14 @@ impl Region for RacingRegion {
         })
     }
 
-    fn propose(
-        &self,
-        proposal: &Proposal,
+    fn propose<'a>(
+        &'a self,
+        proposal: &'a Proposal,
         _: Instant,
-    ) -> impl Future<Output = Result<Applied, ProposeError>> + Send {
+    ) -> BoxFuture<'a, Result<Applied, ProposeError>> {
         self.run(self.first.clone());
         let reply = self.state.lock().unwrap().apply(3, proposal).result;
-        ready(Ok(Applied { log_index: 3, reply }))
+        Box::pin(ready(Ok(Applied { log_index: 3, reply })))
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{AuthorizedChange, ChangeRequest, Region, commit_change};
 use crate::DECISION_AGE_MAX;
 use crate::testing::{LONG_WAIT, call};
+use futures_util::future::BoxFuture;
 use kms_authz::Authorized;
 use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::Timestamp;
@@ -11,7 +12,7 @@ use kms_keyring::testing::bootstrapped_state;
 use kms_platform::errors::OperationError;
 use kms_raft::{Applied, AppliedId, ProposeError, ReadError, View};
 use std::collections::VecDeque;
-use std::future::{Future, ready};
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
@@ -38,20 +39,16 @@ fn view(index: u64) -> Arc<View> {
 }
 
 impl Region for Scripted {
-    fn read(&self, _: Instant) -> impl Future<Output = Result<Arc<View>, ReadError>> + Send {
-        ready(next(&self.reads).map(view))
+    fn read(&self, _: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>> {
+        Box::pin(ready(next(&self.reads).map(view)))
     }
 
     fn view(&self) -> Arc<View> {
         view(1)
     }
 
-    fn propose(
-        &self,
-        _: &Proposal,
-        _: Instant,
-    ) -> impl Future<Output = Result<Applied, ProposeError>> + Send {
-        ready(next(&self.proposals))
+    fn propose<'a>(&'a self, _: &'a Proposal, _: Instant) -> BoxFuture<'a, Result<Applied, ProposeError>> {
+        Box::pin(ready(next(&self.proposals)))
     }
 }
 
