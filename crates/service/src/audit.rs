@@ -35,6 +35,7 @@ pub use decisions::reasons;
 pub use files::{TrailFiles, TrailOpenError};
 pub use payload::{AuditPayload, Unaudited, non_empty_json};
 pub use peers::TrailService;
+pub(crate) use recording::Recording;
 pub use restore::begin_after_restore;
 pub use search::Position;
 pub use unsealing::SealedCalls;

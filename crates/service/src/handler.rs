@@ -1,8 +1,9 @@
 //! The interface between the protocols and the service. Every authenticated call passes through it.
 
-use crate::audit::AuditPayload;
+use crate::audit::{AuditPayload, Recording};
 use crate::batch::ItemGroup;
 use crate::call::{Call, RequestId};
+use crate::fairness::InProgress;
 use crate::operation_metrics::Measurement;
 use crate::{CallAction, Service};
 use futures_util::FutureExt;
@@ -36,44 +37,29 @@ impl Service {
         call.shares_node = self.scheduler.record_arrival(&call);
         // Move the call to the heap first, so that the future neither contains nor copies it.
         let call = Arc::new(call);
+
+        // This block is compiled for every operation. Steps that need none of its types belong in `Handling`.
         async move {
-            let measurement = Measurement::of(&call);
             let parameters = request.as_ref().ok().map(|request| request as _);
-            let recording = match self.audit.begin(&call, parameters).await {
-                Ok(recording) => recording,
-                Err(unrecorded) => {
-                    measurement.finish(Some(&unrecorded));
-                    return Err(unrecorded);
-                }
-            };
-            let in_progress = self.scheduler.begin(&call);
-            if let Some(call) = &in_progress {
-                Box::pin(call.give_way()).await;
-            }
+            let mut handling = Handling::begin(self, &call, parameters).await?;
+
             let mut result = match request {
                 Err(unreadable) => Err(unreadable),
                 Ok(request) => run_within_deadline(&call, execute(Arc::clone(&call), request)).await,
             };
-            if let Some(recording) = recording {
-                let written = match item_groups(&result) {
-                    Some(groups) => Box::pin(recording.end_items(groups)).left_future(),
-                    None => recording
-                        .end(result.as_ref().map(|response| response as _))
-                        .right_future(),
-                };
-                let written = written.await;
-                if let Err(unrecorded) = written {
-                    result = Err(unrecorded);
-                }
+
+            let writing = handling.record(
+                result.as_ref().map(|response| response as _),
+                item_groups(&result),
+            );
+            let written = writing.await;
+            if let Err(unrecorded) = written {
+                result = Err(unrecorded);
             }
+
             // A response makes the caller send its next request, which the node must read and authenticate.
-            if let Some(call) = &in_progress {
-                Box::pin(call.give_way()).await;
-            }
-            match item_groups(&result) {
-                Some(groups) => measurement.finish_items(groups),
-                None => measurement.finish(result.as_ref().err()),
-            }
+            give_way(handling.in_progress.as_ref()).await;
+            handling.finish(result.as_ref().err(), item_groups(&result));
             result
         }
     }
@@ -84,6 +70,71 @@ impl Service {
         // Boxing keeps this rare path out of the future of every call.
         let handling = Box::pin(self.handle(call, Err(error.clone()), |_, ()| ready(Ok(()))));
         handling.await.err().unwrap_or(error)
+    }
+}
+
+/// The scheduling, audit record and metrics of a call in progress. Dropping it records an interruption.
+struct Handling<'a, A: CallAction> {
+    in_progress: Option<InProgress<'a>>,
+    recording: Option<Recording<'a, A>>,
+    measurement: Measurement<'a, A>,
+}
+
+impl<'a, A: CallAction> Handling<'a, A> {
+    /// Starts measuring and recording a call, and waits until it may run.
+    async fn begin(
+        service: &'a Service,
+        call: &'a Call<A>,
+        parameters: Option<&(dyn AuditPayload + Sync)>,
+    ) -> Result<Self, OperationError> {
+        let measurement = Measurement::of(call);
+        let recording = match service.audit.begin(call, parameters).await {
+            Ok(recording) => recording,
+            Err(unrecorded) => {
+                measurement.finish(Some(&unrecorded));
+                return Err(unrecorded);
+            }
+        };
+
+        let in_progress = service.scheduler.begin(call);
+        give_way(in_progress.as_ref()).await;
+        Ok(Self {
+            in_progress,
+            recording,
+            measurement,
+        })
+    }
+
+    /// Writes the outcome of an audited call, or for a batch those of its `groups`.
+    fn record<'g>(
+        &mut self,
+        outcome: Result<&dyn AuditPayload, &OperationError>,
+        groups: Option<&'g [ItemGroup]>,
+    ) -> impl Future<Output = Result<(), OperationError>> + use<'a, 'g, A> {
+        let Some(recording) = self.recording.take() else {
+            return ready(Ok(())).left_future();
+        };
+
+        let writing = match groups {
+            Some(groups) => Box::pin(recording.end_items(groups)).left_future(),
+            None => recording.end(outcome).right_future(),
+        };
+        writing.right_future()
+    }
+
+    /// Counts the call, or for a batch the items in its `groups`.
+    fn finish(self, error: Option<&OperationError>, groups: Option<&[ItemGroup]>) {
+        match groups {
+            Some(groups) => self.measurement.finish_items(groups),
+            None => self.measurement.finish(error),
+        }
+    }
+}
+
+/// Lets other accounts' calls go first, if this call shares the node.
+async fn give_way(in_progress: Option<&InProgress<'_>>) {
+    if let Some(call) = in_progress {
+        Box::pin(call.give_way()).await;
     }
 }
 

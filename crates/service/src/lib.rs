@@ -48,7 +48,7 @@ use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change
 pub use self::conditions::Members;
 use self::fairness::Scheduler;
 use self::rates::Rates;
-use self::scans::Scans;
+use self::scans::{ScanTurn, Scans};
 use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
 use self::usage::KeyUsages;
@@ -241,34 +241,45 @@ impl Service {
         W: Future<Output = Result<T, OperationError>>,
     {
         self.rates.count(call)?;
-        let mut timed_view = call.timed_view.clone();
+
+        let mut first_view = call.timed_view.clone();
         let mut turn = None;
         loop {
-            let TimedView { view, read_at } = match timed_view.take() {
-                Some(timed_view) => timed_view,
-                None => self.read_view(call.deadline).await?,
-            };
-            // A repetition keeps the turn, because the wait for it may be what made the view too old.
-            if turn.is_none() && call.action.is_listing() {
-                turn = Some(Box::pin(self.scans.turn(call)).await?);
-            }
-            call.clear_rulings();
+            let TimedView { view, read_at } = self.begin_read(call, first_view.take(), &mut turn).await?;
             let authorizer = Authorizer::new(call, &view.state);
             let decided = match &turn {
                 Some(turn) => turn.run(|| decide(&authorizer))?,
                 None => decide(&authorizer)?,
             };
             drop(view);
+
             let result = work(decided).await?;
             if read_at.elapsed() <= DECISION_AGE_MAX {
                 return Ok(result);
             }
-            if Instant::now() >= call.deadline {
-                return Err(OperationError::Timeout(
-                    "the response was not ready before the request deadline; try again".into(),
-                ));
-            }
+            check_time_to_repeat(call.deadline)?;
         }
+    }
+
+    /// Prepares one attempt of a read, and returns its view. A listing also gets its `turn`.
+    async fn begin_read<A: CallAction>(
+        &self,
+        call: &Call<A>,
+        known_view: Option<TimedView>,
+        turn: &mut Option<ScanTurn>,
+    ) -> Result<TimedView, OperationError> {
+        let timed_view = match known_view {
+            Some(timed_view) => timed_view,
+            None => self.read_view(call.deadline).await?,
+        };
+
+        // A repetition keeps the turn, because the wait for it may be what made the view too old.
+        if turn.is_none() && call.action.is_listing() {
+            *turn = Some(Box::pin(self.scans.turn(call)).await?);
+        }
+
+        call.clear_rulings();
+        Ok(timed_view)
     }
 
     /// Like [`Service::read`], but always reads a new view, which includes changes made since the call
@@ -520,6 +531,15 @@ impl Service {
             .get_or_unwrap(row, || self.keyring.unwrap_material(state, key.row(), row))?;
         Ok(Some((row, unwrapped)))
     }
+}
+
+fn check_time_to_repeat(deadline: Instant) -> Result<(), OperationError> {
+    if Instant::now() >= deadline {
+        return Err(OperationError::Timeout(
+            "the response was not ready before the request deadline; try again".into(),
+        ));
+    }
+    Ok(())
 }
 
 /// The region-independent name of a key material.

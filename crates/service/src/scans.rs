@@ -64,6 +64,12 @@ impl ScanTurn {
             let began = Instant::now();
             (work(), began.elapsed())
         });
+        self.pause_after(took);
+        result
+    }
+
+    /// Keeps the turn unused for a moment after a long scan.
+    fn pause_after(&self, took: Duration) {
         if took >= *PAUSES.start() {
             let running = Arc::clone(&self.running);
             tokio::spawn(async move {
@@ -71,7 +77,6 @@ impl ScanTurn {
                 drop(running);
             });
         }
-        result
     }
 }
 
