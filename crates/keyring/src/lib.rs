@@ -388,3 +388,12 @@ fn private_place(region: &Region) -> Fields {
         .region(&region.name)
         .incarnation(&region.incarnation)
 }
+
+/// The region-independent name of a key material.
+pub fn material_name(row: &Material) -> MaterialName {
+    MaterialName {
+        account: row.key.account,
+        key_id: row.key.key_id,
+        material_id: row.material_id,
+    }
+}

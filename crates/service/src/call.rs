@@ -3,6 +3,7 @@
 use crate::CallAction;
 use crate::batch::Batch;
 use crate::conditions::{Members, parameters_of};
+use crate::key_stores::KmsCall;
 use crate::stand_in::Routing;
 use http::{HeaderMap, HeaderName};
 use kms_authz::{Context, Parameters, Ruling};
@@ -134,6 +135,22 @@ impl Call {
             parameters: parameters_of(self.action, request),
             ..self
         }
+    }
+}
+
+impl KmsCall for Call {
+    fn operation(&self) -> Operation {
+        self.action
+    }
+
+    fn context(&self) -> &Context {
+        &self.context
+    }
+
+    fn audited_id(&self) -> Option<&str> {
+        self.response_id
+            .as_deref()
+            .or(self.request_id.as_ref().map(RequestId::as_str))
     }
 }
 

@@ -7,6 +7,9 @@ pub(crate) mod external;
 mod health;
 pub mod hsm;
 mod previous;
+mod request;
+
+pub use request::{KmsCall, UsableKey};
 
 use external::ExternalStores;
 use hsm::HsmStores;

@@ -24,6 +24,7 @@ pub mod metadata;
 pub mod operation_metrics;
 pub mod page;
 pub mod policies;
+mod previous_kms;
 mod rates;
 mod read;
 mod ready;
@@ -43,6 +44,7 @@ mod work_pool;
 
 pub use action::{CallAction, ReadOnly, UNKNOWN_OPERATION};
 pub use call::{Call, RequestId, TimedView};
+pub use kms_keyring::material_name;
 
 use self::authorization::{AuthorizedKey, Authorizer};
 use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key};
@@ -59,8 +61,8 @@ use crate::audit::Audit;
 use crate::key_stores::KeyStores;
 use confirmation::{ChangeTarget, TimedOutRegions};
 use kms_authz::{Caller, ConfiguredServices, Context};
+use kms_crypto::KeyMaterial;
 use kms_crypto::data_key_pair::DataKeyPair;
-use kms_crypto::{KeyMaterial, MaterialName};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::{Key, KeyName, Material, WrappedMaterial};
 use kms_domain::model::proposal::RequestKey;
@@ -444,14 +446,5 @@ impl Service {
             .cache
             .get_or_unwrap(row, || self.keyring.unwrap_material(state, key.row(), row))?;
         Ok(Some((row, unwrapped)))
-    }
-}
-
-/// The region-independent name of a key material.
-pub fn material_name(row: &Material) -> MaterialName {
-    MaterialName {
-        account: row.key.account,
-        key_id: row.key.key_id,
-        material_id: row.material_id,
     }
 }

@@ -1,12 +1,14 @@
 //! Checks that a key can perform an operation: first its usage, then its state, then the algorithm.
 
 use crate::authorization::{AuthorizedKey, Authorizer};
+use crate::key_stores::UsableKey;
 use crate::validation::KeyForms;
-use kms_domain::KmsError;
+use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{
-    EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsage, MacAlgorithm,
-    SigningAlgorithm,
+    EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, KeyArn, KeySpec, KeyUsage,
+    MacAlgorithm, SigningAlgorithm,
 };
+use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use std::fmt::Display;
 use std::ops::Deref;
@@ -51,6 +53,20 @@ impl Deref for CheckedKey {
 
     fn deref(&self) -> &AuthorizedKey {
         &self.0
+    }
+}
+
+impl UsableKey for CheckedKey {
+    fn row(&self) -> &Key {
+        self.0.row()
+    }
+
+    fn arn(&self) -> &KeyArn {
+        self.0.arn()
+    }
+
+    fn state(&self) -> &State {
+        self.0.state()
     }
 }
 

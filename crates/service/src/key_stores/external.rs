@@ -7,9 +7,7 @@ mod failure;
 mod monitor;
 mod proxy;
 
-use super::Parts;
-use crate::call::{Call, RequestId};
-use crate::usable_key::CheckedKey;
+use super::{KmsCall, Parts, UsableKey};
 use failure::{Failure, Purpose};
 use kms_authz::Caller;
 use kms_crypto::MaterialName;
@@ -68,7 +66,7 @@ impl ExternalStores {
     /// Tests the settings of a new or updated key store with GetHealthStatus.
     pub async fn check_proxy(
         &self,
-        call: &Call,
+        call: &impl KmsCall,
         uri_endpoint: &str,
         uri_path: &str,
         credential: &Credential,
@@ -87,7 +85,7 @@ impl ExternalStores {
     /// Checks with GetKeyMetadata that an external key can back a new KMS key.
     pub async fn check_key(
         &self,
-        call: &Call,
+        call: &impl KmsCall,
         state: &State,
         store: &KeyStore,
         xks_key_id: &str,
@@ -105,8 +103,8 @@ impl ExternalStores {
     /// Adds the outer layer to an ordinary ciphertext of an external key.
     pub async fn encrypt(
         &self,
-        call: &Call,
-        key: &CheckedKey,
+        call: &impl KmsCall,
+        key: &impl UsableKey,
         name: &MaterialName,
         context: &EncryptionContext,
         inner: &[u8],
@@ -138,8 +136,8 @@ impl ExternalStores {
     /// Removes the outer layer of an external key's ciphertext. Only decrypting the result authenticates it.
     pub async fn decrypt(
         &self,
-        call: &Call,
-        key: &CheckedKey,
+        call: &impl KmsCall,
+        key: &impl UsableKey,
         name: &MaterialName,
         context: &EncryptionContext,
         ciphertext: &[u8],
@@ -172,7 +170,7 @@ impl ExternalStores {
     }
 
     /// Logs that the result of [`Self::decrypt`] does not decrypt, and returns the error for the caller.
-    pub fn invalid_inner_ciphertext(&self, key: &CheckedKey) -> OperationError {
+    pub fn invalid_inner_ciphertext(&self, key: &impl UsableKey) -> OperationError {
         let failure = Failure::InvalidInnerCiphertext;
         if let Some(proxy) = key
             .state()
@@ -243,7 +241,7 @@ fn backend(store: &KeyStore) -> Result<&ProxyBackend, KmsError> {
 }
 
 /// Returns the key store of an external key, and its id there.
-fn external_key(key: &CheckedKey) -> Result<(&KeyStore, &str), KmsError> {
+fn external_key(key: &impl UsableKey) -> Result<(&KeyStore, &str), KmsError> {
     let xks_key_id = key
         .row()
         .store
@@ -256,25 +254,22 @@ fn external_key(key: &CheckedKey) -> Result<(&KeyStore, &str), KmsError> {
 }
 
 /// The metadata of GetHealthStatus. The request id is the one in the call's audit record, if that has one.
-fn call_metadata(call: &Call) -> RequestMetadata {
-    let id = call
-        .response_id
-        .as_deref()
-        .or(call.request_id.as_ref().map(RequestId::as_str));
+fn call_metadata(call: &impl KmsCall) -> RequestMetadata {
+    let id = call.audited_id();
     RequestMetadata {
-        kms_operation: call.action.as_str().to_owned(),
+        kms_operation: call.operation().as_str().to_owned(),
         kms_request_id: id.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned),
         ..RequestMetadata::default()
     }
 }
 
 /// The metadata of GetKeyMetadata. As in `aws:PrincipalArn`, a session appears as its role.
-fn principal_metadata(call: &Call, state: &State) -> RequestMetadata {
-    let owner = match &call.context.caller {
+fn principal_metadata(call: &impl KmsCall, state: &State) -> RequestMetadata {
+    let owner = match &call.context().caller {
         Caller::Session(session) => state.iam_resource(&session.of),
         _ => None,
     };
-    let arn = owner.map_or_else(|| call.principal().to_string(), |row| row.arn());
+    let arn = owner.map_or_else(|| call.context().caller.principal().to_string(), |row| row.arn());
     RequestMetadata {
         aws_principal_arn: Some(arn),
         ..call_metadata(call)
@@ -282,14 +277,14 @@ fn principal_metadata(call: &Call, state: &State) -> RequestMetadata {
 }
 
 /// The metadata of Encrypt and Decrypt.
-fn key_metadata(call: &Call, key: &CheckedKey) -> RequestMetadata {
-    let via = match &call.context.caller {
+fn key_metadata(call: &impl KmsCall, key: &impl UsableKey) -> RequestMetadata {
+    let via = match &call.context().caller {
         Caller::Session(session) => session.via.as_ref(),
         _ => None,
     };
     RequestMetadata {
         kms_key_arn: Some(key.arn().to_string()),
-        kms_via_service: via.map(|via| format!("{}.{}.amazonaws.com", via.service, call.context.region)),
+        kms_via_service: via.map(|via| format!("{}.{}.amazonaws.com", via.service, call.context().region)),
         ..principal_metadata(call, key.state())
     }
 }

@@ -4,7 +4,6 @@
 //! a crash loses as much. That is negligible against a limit that bounds a probability.
 
 use super::Parts;
-use crate::usage::FLUSH_INTERVAL;
 use kms_domain::Command;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::key_store::{
@@ -13,6 +12,9 @@ use kms_domain::model::key_store::{
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+/// The time between flushes.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a key is reported after the last request to encrypt under it. A key that only decrypts needs no
 /// attention.

@@ -4,8 +4,7 @@
 
 use super::HsmStores;
 use super::session::Session;
-use crate::material_name;
-use crate::usable_key::CheckedKey;
+use crate::key_stores::UsableKey;
 use kms_crypto::symmetric::hsm::{
     Parts, {self},
 };
@@ -15,7 +14,7 @@ use kms_domain::model::key_store::KeyStore;
 use kms_domain::vocabulary::{EncryptionContext, KeyId, KeyStoreException, KeyStoreId};
 use kms_domain::{KmsError, State};
 use kms_hsm::HsmError;
-use kms_keyring::Keyring;
+use kms_keyring::{Keyring, material_name};
 use kms_platform::errors::OperationError;
 use std::sync::Arc;
 
@@ -87,7 +86,7 @@ impl HsmStores {
     }
 
     /// Prepares the material `row` of a key for use.
-    pub fn key(&self, key: &CheckedKey, row: &Material) -> Result<HsmKey, OperationError> {
+    pub fn key(&self, key: &impl UsableKey, row: &Material) -> Result<HsmKey, OperationError> {
         let store = key.state().key_store_of(key.row());
         let store = store.ok_or_else(|| KmsError::KeyUnavailable(key.arn().clone()))?;
         Ok(HsmKey {
@@ -101,9 +100,9 @@ impl HsmStores {
     }
 
     /// Checks that the key has not reached its limit of encryptions.
-    pub fn check_may_encrypt(&self, key: &CheckedKey) -> Result<(), KmsError> {
-        let recorded = key.state().encryption_count(&key.name());
-        self.counts.check(key.name(), recorded).map_err(|limit| {
+    pub fn check_may_encrypt(&self, key: &impl UsableKey) -> Result<(), KmsError> {
+        let recorded = key.state().encryption_count(&key.row().name);
+        self.counts.check(key.row().name, recorded).map_err(|limit| {
             let text = format!(
                 "{} has reached the limit of {limit} encryptions for an HSM key. It still decrypts. Create a \
                  new key, and point the aliases to it.",
