@@ -337,7 +337,7 @@ pub fn status(error: &OperationError) -> Status {
 
 /// Returns the status for a request message above the size limit. gRPC prescribes the code, and the exception
 /// distinguishes it from throttling, which is worth a retry.
-pub(crate) fn oversized_request(bytes: usize, bytes_max: usize) -> Status {
+pub fn oversized_request(bytes: usize, bytes_max: usize) -> Status {
     let text = format!("the request is too large: it has {bytes} bytes, but the limit is {bytes_max} bytes");
     status_with(&invalid(text), Code::ResourceExhausted)
 }

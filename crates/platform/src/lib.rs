@@ -24,6 +24,6 @@ pub mod proxy_protocol;
 pub mod rate_clock;
 pub mod readiness;
 pub mod restart_check;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod tls;

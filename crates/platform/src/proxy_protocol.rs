@@ -70,7 +70,7 @@ impl Balancers {
 
     /// Returns the client's address for a new connection from `peer`, and consumes a balancer's header.
     /// Returns `None`, after logging the reason, if the connection must be closed.
-    pub(crate) async fn client_address(
+    pub async fn client_address(
         &self,
         listener: &'static str,
         socket: &mut TcpStream,

@@ -1,5 +1,8 @@
 //! Test fixtures: certificates and time limits.
 
+// A panic is how a test fails.
+#![allow(clippy::unwrap_used)]
+
 use crate::config::Listener;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
@@ -11,26 +14,29 @@ use std::time::{Duration, SystemTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The time limit for anything that is expected to happen. Only a failing test reaches it.
-pub(crate) const LONG_WAIT: Duration = Duration::from_secs(60);
+pub const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// A value for a timeout of the server that must not expire during a test.
-pub(crate) const HOUR_MS: u64 = 3_600_000;
+pub const HOUR_MS: u64 = 3_600_000;
 
 /// An in-memory certificate authority.
-pub(crate) struct Authority {
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 /// A PEM certificate chain and its key.
-pub(crate) struct Issued {
-    pub(crate) certificate: String,
-    pub(crate) key: String,
-    pub(crate) der: rustls_pki_types::CertificateDer<'static>,
+pub struct Issued {
+    /// The certificate in PEM.
+    pub certificate: String,
+    /// The private key in PEM.
+    pub key: String,
+    /// The certificate in DER.
+    pub der: rustls_pki_types::CertificateDer<'static>,
 }
 
 impl Authority {
     /// Creates a CA with this organization in its subject.
-    pub(crate) fn new(organization: &str) -> Self {
+    pub fn new(organization: &str) -> Self {
         let mut params = CertificateParams::default();
         params
             .distinguished_name
@@ -41,29 +47,29 @@ impl Authority {
     }
 
     /// The CA certificate in PEM.
-    pub(crate) fn pem(&self) -> String {
+    pub fn pem(&self) -> String {
         self.issuer.pem()
     }
 
     /// The CA certificate in DER.
-    pub(crate) fn der(&self) -> rustls_pki_types::CertificateDer<'static> {
+    pub fn der(&self) -> rustls_pki_types::CertificateDer<'static> {
         self.issuer.der().clone()
     }
 
     /// Issues a certificate with one DNS name and these URIs.
-    pub(crate) fn issue(&self, dns: &str, uris: &[&str]) -> Issued {
+    pub fn issue(&self, dns: &str, uris: &[&str]) -> Issued {
         self.issue_with(dns, uris, |_| ())
     }
 
     /// Issues a certificate that expires in `seconds`. A negative value gives an expired certificate.
-    pub(crate) fn issue_until(&self, dns: &str, uris: &[&str], seconds: i64) -> Issued {
+    pub fn issue_until(&self, dns: &str, uris: &[&str], seconds: i64) -> Issued {
         self.issue_with(dns, uris, |params| {
             params.not_after = seconds_from_now(seconds).into()
         })
     }
 
     /// Issues a CRL for these certificates, whose next update is due in `until_seconds`.
-    pub(crate) fn revoke(&self, revoked: &[&Issued], until_seconds: i64) -> String {
+    pub fn revoke(&self, revoked: &[&Issued], until_seconds: i64) -> String {
         let revoked = revoked.iter().map(|issued| {
             let (_, certificate) = X509Certificate::from_der(&issued.der).unwrap();
             RevokedCertParams {
@@ -113,7 +119,7 @@ fn seconds_from_now(seconds: i64) -> SystemTime {
 }
 
 /// Writes a listener's certificate, key and CA files into `folder`.
-pub(crate) fn listener_files(folder: &Path, name: &str, issued: &Issued, ca_pem: &str) -> Listener {
+pub fn listener_files(folder: &Path, name: &str, issued: &Issued, ca_pem: &str) -> Listener {
     let listener = Listener {
         listen: ([127, 0, 0, 1], 0).into(),
         certificate: folder.join(format!("{name}.pem")),
@@ -128,7 +134,7 @@ pub(crate) fn listener_files(folder: &Path, name: &str, issued: &Issued, ca_pem:
 }
 
 /// Writes a private key with mode 0600, as the node requires.
-pub(crate) fn write_key(path: &PathBuf, pem: &str) {
+pub fn write_key(path: &PathBuf, pem: &str) {
     std::fs::write(path, pem).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }

@@ -22,6 +22,7 @@ mod revocation;
 mod tests;
 
 pub use accept::{Connection, Identify, incoming};
+pub use coalesce::CoalescingStream;
 pub(crate) use credentials::certificates;
 pub use credentials::{
     Clients, Credentials, DEVELOPMENT_CA_ORGANIZATION, TlsError, TlsFiles, authorities, is_development_ca,
@@ -30,7 +31,7 @@ pub use devices::Devices;
 pub use dial::{NodeDialler, RegionDialler};
 pub use kept_lists::{Revoked, SignedList};
 pub use kms_client::Fingerprint;
-pub(crate) use lifetime::CertificateBoundStream;
+pub use lifetime::CertificateBoundStream;
 pub use listeners::ListenerTls;
 pub(crate) use reload::check_loadable;
 pub use reload::{ReloadingTls, check, reload_periodically};

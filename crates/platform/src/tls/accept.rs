@@ -29,10 +29,12 @@ pub type Identify<I> =
 
 /// An authenticated connection.
 pub struct Connection<I> {
-    pub(crate) stream: CoalescingStream<CertificateBoundStream<TlsStream<TcpStream>>>,
-    pub(crate) identity: I,
+    /// The decrypted stream, prepared for HTTP/2.
+    pub stream: CoalescingStream<CertificateBoundStream<TlsStream<TcpStream>>>,
+    /// The peer's identity.
+    pub identity: I,
     /// Counts against the listener's connection limit until it is dropped.
-    pub(crate) permit: OwnedSemaphorePermit,
+    pub permit: OwnedSemaphorePermit,
 }
 
 impl<I> Connection<I> {

@@ -16,7 +16,7 @@ use zeroize::{Zeroize, Zeroizing};
 const BUFFER_BYTES_MAX: usize = 32 << 10;
 
 /// Wraps the stream of an HTTP/2 connection and coalesces its writes.
-pub(crate) struct CoalescingStream<S> {
+pub struct CoalescingStream<S> {
     stream: S,
     /// Buffered bytes, which may include plaintext. The first write allocates the full capacity, so no
     /// reallocation leaves a copy that is not zeroized.

@@ -23,7 +23,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 const LAST_SECOND: Duration = Duration::from_secs(1);
 
 /// A stream whose reads fail once the peer's certificate is no longer accepted.
-pub(crate) struct CertificateBoundStream<S> {
+pub struct CertificateBoundStream<S> {
     stream: S,
     /// Completes when the certificate is no longer accepted. The single future is in a `FuturesUnordered` so
     /// that it is polled only when woken, not for every packet.
@@ -32,7 +32,7 @@ pub(crate) struct CertificateBoundStream<S> {
 
 impl<S> CertificateBoundStream<S> {
     /// Wraps `stream`, whose peer presented `chain`.
-    pub(crate) fn new(stream: S, tls: Arc<ReloadingTls>, chain: Vec<CertificateDer<'static>>) -> Self {
+    pub fn new(stream: S, tls: Arc<ReloadingTls>, chain: Vec<CertificateDer<'static>>) -> Self {
         let expires_at = credentials::expires_at(&chain);
         let rejected = async move {
             loop {

@@ -5,21 +5,24 @@ mod revocation;
 
 use super::*;
 use crate::config::{Limits, Mode};
-use crate::grpc;
 use crate::identity::{
     Identity, IdentityError, Subject, node_dns_name, region_dns_name, {self},
 };
 use crate::testing::{Authority, HOUR_MS, Issued, LONG_WAIT, listener_files, write_key};
+use hyper::body::Incoming;
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use kms_domain::vocabulary::{NodeId, RegionName};
 use std::path::Path;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
+use tower::Service;
 
 const NODE_1: &str = "spiffe://local/region/us-east-1/node/1";
 const NODE_2: &str = "spiffe://local/region/us-east-1/node/2";
@@ -51,20 +54,27 @@ async fn serve_with_handshake_timeout(tls: Arc<ReloadingTls>, handshake_ms_max: 
         handshake_ms_max,
         ..Limits::default()
     };
-    let connections = incoming("test", listener, tls, identify, &limits, Default::default());
+    let mut connections = incoming("test", listener, tls, identify, &limits, Default::default());
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter
         .set_service_status("", tonic_health::ServingStatus::Serving)
         .await;
-    let router = Arc::new(grpc::Router::new(Routes::new(health)));
-    tokio::spawn(grpc::serve(
-        connections,
-        router,
-        &limits,
-        grpc::MessageLimits::public(&limits),
-        CancellationToken::new(),
-    ));
+    let routes = Routes::new(health);
+    tokio::spawn(async move {
+        while let Some(connection) = connections.recv().await {
+            tokio::spawn(serve_connection(connection, routes.clone()));
+        }
+    });
     address
+}
+
+async fn serve_connection(connection: Connection<(RegionName, NodeId)>, routes: Routes) {
+    let service = service_fn(move |request: http::Request<Incoming>| routes.clone().call(request));
+    let server = http2::Builder::new(TokioExecutor::new());
+    // The tests observe a failed connection from the client's side.
+    let _ = server
+        .serve_connection(TokioIo::new(connection.stream), service)
+        .await;
 }
 
 /// Connects to `address`, expecting node 1.
