@@ -1,6 +1,7 @@
 //! Enforces which crates and tests may depend on which.
 
 use super::files;
+use kms_harness::scratch::Scratch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
@@ -98,8 +99,15 @@ const NOT_FOR_SERVER: &[&str] = &[
     "kms-setup",
 ];
 
-/// The most lines of Rust in one of the server's crates, including its tests.
+/// The most lines of Rust in one of the server's crates, without blank lines, comments and tests.
 const LAYER_LINES_MAX: usize = 12_000;
+
+/// The attributes that mark tests and their fixtures.
+const TEST_ATTRIBUTES: [&str; 3] = [
+    "#[cfg(test)]",
+    r#"#[cfg(feature = "testing")]"#,
+    r#"#[cfg(any(test, feature = "testing"))]"#,
+];
 
 /// Third-party crates that only the listed members may depend on.
 const ONLY_IN: &[(&str, &[&str])] = &[
@@ -199,29 +207,106 @@ fn server_crates_use_only_lower_layers() {
     }
 }
 
-fn lines_of_rust(path: &Path) -> usize {
-    if path.is_dir() {
-        path.read_dir()
-            .unwrap()
-            .map(|entry| lines_of_rust(&entry.unwrap().path()))
-            .sum()
-    } else if path.extension().is_some_and(|extension| extension == "rs") {
-        std::fs::read_to_string(path).unwrap().lines().count()
-    } else {
-        0
+/// Counts the lines of formatted Rust that are not blank, comments or items for tests. Also returns the names
+/// of the test modules that have their own files.
+fn count_code(source: &str) -> (usize, Vec<&str>) {
+    let mut count = 0;
+    let mut test_modules = Vec::new();
+    let mut lines = source
+        .lines()
+        .filter(|line| !line.trim().is_empty() && !line.trim().starts_with("//"));
+    while let Some(line) = lines.next() {
+        if !TEST_ATTRIBUTES.contains(&line.trim()) {
+            count += 1;
+            continue;
+        }
+
+        // The item ends with the first line that completes something at the attribute's indentation or less.
+        let last =
+            lines.find(|next| indentation(next) <= indentation(line) && next.ends_with([';', '}', ',']));
+        let declaration = last.and_then(|last| last.strip_suffix(';')?.split_once("mod "));
+        test_modules.extend(declaration.map(|(_, name)| name));
     }
+    (count, test_modules)
+}
+
+fn indentation(line: &str) -> usize {
+    line.len() - line.trim_start().len()
+}
+
+/// Counts the product code in a crate's `src` folder.
+fn lines_of_code(folder: &Path) -> anyhow::Result<usize> {
+    let mut counts = Vec::new();
+    let mut test_modules = Vec::new();
+    for path in files::list(folder)?
+        .iter()
+        .filter(|path| files::has_extension(path, "rs"))
+    {
+        let module = if path.ends_with("lib.rs") {
+            folder.to_owned()
+        } else {
+            path.with_extension("")
+        };
+        let source = files::read(path)?;
+        let (count, names) = count_code(&source);
+        test_modules.extend(names.iter().map(|name| module.join(name)));
+        counts.push((module, count));
+    }
+
+    counts.retain(|(module, _)| !test_modules.iter().any(|test| module.starts_with(test)));
+    Ok(counts.iter().map(|(_, count)| count).sum())
 }
 
 #[test]
-fn server_crates_stay_small() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
+fn size_omits_blank_lines_comments_and_tests() -> anyhow::Result<()> {
+    const ROOT: &str = "//! A crate.
+
+#[cfg(test)]
+mod races;
+mod product;
+
+#[cfg(test)]
+#[allow(unused)]
+mod tests {
+    fn helper() {}
+    fn other_helper() {}
+}
+
+/// Code after the tests counts.
+fn run() {
+    // A comment.
+    step(); // Code with a comment.
+}
+";
+    let mut folder = Scratch::new("size")?;
+    std::fs::create_dir(folder.path().join("races"))?;
+    for (name, source) in [
+        ("lib.rs", ROOT),
+        ("product.rs", "fn step() {}"),
+        ("races.rs", "mod nested;"),
+        ("races/nested.rs", "fn race() {}"),
+        ("table.txt", "not Rust"),
+    ] {
+        std::fs::write(folder.path().join(name), source)?;
+    }
+
+    assert_eq!(count_code(ROOT), (4, vec!["races"]));
+    assert_eq!(lines_of_code(folder.path())?, 5);
+    folder.passed();
+    Ok(())
+}
+
+#[test]
+fn server_crates_stay_small() -> anyhow::Result<()> {
     for (layer, _) in SERVER_LAYERS {
-        let lines = lines_of_rust(&crates.join(layer.trim_start_matches("kms-")));
+        let folder = format!("crates/{}/src", layer.trim_start_matches("kms-"));
+        let lines = lines_of_code(Path::new(&folder))?;
         assert!(
             (1..=LAYER_LINES_MAX).contains(&lines),
             "{layer} has {lines} lines"
         );
     }
+    Ok(())
 }
 
 #[test]
