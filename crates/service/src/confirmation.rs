@@ -144,7 +144,8 @@ impl Service {
             let mut views = self.node.watch_views();
             let answered = views.wait_for(|view| has_responded(&view.state));
             let (max_wait, is_conclusive) = wait_limit(call.deadline);
-            if tokio::time::timeout(max_wait, answered).await.is_err() && is_conclusive {
+            let has_timed_out = tokio::time::timeout(max_wait, answered).await.is_err();
+            if has_timed_out && is_conclusive {
                 self.slow.record(vec![region.clone()]);
             }
         }

@@ -23,7 +23,8 @@ pub async fn ensure_service_key<A: CallAction>(
         .map_err(|_| KmsError::Internal("cannot build an alias from the service's name".into()))?;
     let exists =
         |authorizer: &Authorizer<'_, A>| Ok(authorizer.caller()?.state().alias(account, &alias).is_some());
-    if service.read(call, exists).await? {
+    let has_alias = service.read(call, exists).await?;
+    if has_alias {
         return Ok(());
     }
 

@@ -57,7 +57,8 @@ impl Config {
                     section.endpoint.as_deref(),
                     section.ca.as_deref(),
                 )?;
-                if sections.insert((account, region.clone()), section).is_some() {
+                let duplicate = sections.insert((account, region.clone()), section);
+                if duplicate.is_some() {
                     return Err(format!("two sections apply to account {account} in {region}"));
                 }
             }

@@ -114,7 +114,8 @@ impl Wake for Wakeups {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(Self::WOKEN, Ordering::AcqRel) == Self::WAITING {
+        let previous = self.state.swap(Self::WOKEN, Ordering::AcqRel);
+        if previous == Self::WAITING {
             self.task.wake();
         }
     }

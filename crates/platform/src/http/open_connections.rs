@@ -88,9 +88,12 @@ impl OpenConnection {
             return;
         }
         let mut registry = self.all.registry();
-        if registry.authenticated < self.all.authenticated_max
-            && registry.unauthenticated.remove(&self.number).is_some()
-        {
+        if registry.authenticated >= self.all.authenticated_max {
+            return;
+        }
+
+        let removed = registry.unauthenticated.remove(&self.number);
+        if removed.is_some() {
             registry.authenticated += 1;
             self.is_protected.store(true, Ordering::Relaxed);
         }

@@ -314,7 +314,8 @@ impl Audit {
                     page.events.extend(lines.into_iter().map(|line| (node, line)));
                 }
                 Err(problem) => {
-                    if next.reported_unreachable.insert(node) {
+                    let is_first_report = next.reported_unreachable.insert(node);
+                    if is_first_report {
                         page.silent.push((node, problem));
                     }
                 }

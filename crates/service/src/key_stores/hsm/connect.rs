@@ -62,7 +62,8 @@ impl HsmStores {
     /// Tests the password and the HSMs once, and commits the outcome.
     async fn log_in(&self, store: &KeyStore, config: &ClusterConfig, password: &str, deadline: Instant) {
         let claim = self.parts.propose(report(store, ConnectionEvent::LoginStarted));
-        if claim.await.is_err() {
+        let claimed = claim.await;
+        if claimed.is_err() {
             return sleep(RETRY_PAUSE).await;
         }
         let has_outcome = match kms_hsm::check_connection(config, &self.worker, password).await {

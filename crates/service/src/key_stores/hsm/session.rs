@@ -90,8 +90,12 @@ impl Session {
                 );
                 rejecting.map(|member| rejection(&store, member.name))
             };
-            if let Some(command) = command
-                && let Err(error) = self.parts.propose(command).await
+
+            let proposed = match command {
+                Some(command) => self.parts.propose(command).await.map(drop),
+                None => Ok(()),
+            };
+            if let Err(error) = proposed
                 && self.row().is_some()
             {
                 tracing::warn!(store = %self.id, %error, "cannot record a rejected password; will retry");
@@ -114,6 +118,7 @@ impl Session {
             if deleted_count == 0 || last_checked.as_ref() == Some(&now) {
                 continue;
             }
+
             let is_complete = self.destroy_objects(&now.1).await;
             if is_complete {
                 last_checked = Some(now);
