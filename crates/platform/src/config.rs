@@ -419,9 +419,6 @@ impl Config {
         }
     }
 
-    /// The host name in the server certificates of the client and admin listeners.
-    pub const SERVICE_DNS_NAME: &str = "localhost";
-
     /// Returns the TLS files of a node-to-node listener, with the SPIFFE URI that its certificate must
     /// contain. The node also uses this certificate as a client.
     pub fn node_tls_files(&self, listener: &Listener) -> TlsFiles {
