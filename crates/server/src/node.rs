@@ -25,6 +25,7 @@ pub use run::run;
 pub use signals::defer_hangup;
 
 use kms_iam::web_identity::Fetcher;
+use kms_key_stores::KeyStores;
 use kms_keyring::Keyring;
 use kms_keyring::cache::MaterialCache;
 use kms_keyring::seal::manager::SealManager;
@@ -33,7 +34,6 @@ use kms_platform::config::Config;
 use kms_platform::readiness::{Readiness, ReadinessStatus};
 use kms_platform::tls::{ListenerTls, NodeDialler};
 use kms_service::audit::Audit;
-use kms_service::key_stores::KeyStores;
 use kms_service::last_uses::PendingUses;
 use kms_service::usage::KeyUsages;
 use kms_storage::DataFolder;

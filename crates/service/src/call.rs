@@ -3,13 +3,13 @@
 use crate::CallAction;
 use crate::batch::Batch;
 use crate::conditions::{Members, parameters_of};
-use crate::key_stores::KmsCall;
 use crate::stand_in::Routing;
 use http::{HeaderMap, HeaderName};
 use kms_authz::{Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
 use kms_domain::vocabulary::{AccountId, Principal};
 use kms_domain::{KmsError, Operation};
+use kms_key_stores::KmsCall;
 use kms_platform::errors::OperationError;
 use kms_platform::previous_kms::Opened;
 use kms_raft::View;

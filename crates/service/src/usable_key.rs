@@ -1,7 +1,6 @@
 //! Checks that a key can perform an operation: first its usage, then its state, then the algorithm.
 
 use crate::authorization::{AuthorizedKey, Authorizer};
-use crate::key_stores::UsableKey;
 use crate::validation::KeyForms;
 use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{
@@ -9,6 +8,7 @@ use kms_domain::vocabulary::{
     MacAlgorithm, SigningAlgorithm,
 };
 use kms_domain::{KmsError, State};
+use kms_key_stores::UsableKey;
 use kms_platform::errors::OperationError;
 use std::fmt::Display;
 use std::ops::Deref;

@@ -67,7 +67,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const SERVER_LAYERS: &[(&str, &[&str])] = &[
     ("kms-platform", &[]),
     ("kms-keyring", &["kms-platform"]),
-    ("kms-service", &["kms-keyring"]),
+    ("kms-key-stores", &["kms-keyring"]),
+    ("kms-service", &["kms-key-stores"]),
     ("kms-operations", &["kms-service"]),
     ("kms-iam", &["kms-service"]),
     ("kms-tasks", &["kms-service"]),

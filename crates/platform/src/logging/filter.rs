@@ -1,11 +1,13 @@
 //! Expands the configured `log.filter` to the directives that the logger applies.
 
-/// Targets, and the names under `kms_server` that also select them. Configurations of releases use the latter.
+/// Targets, and the earlier names that also select them. Configurations of releases use the latter.
 const ALIASES: &[(&str, &str)] = &[
     ("kms_admin", "kms_server::admin"),
     ("kms_aws_api", "kms_server::http"),
     ("kms_grpc_api", "kms_server::grpc"),
     ("kms_iam", "kms_server"),
+    ("kms_key_stores", "kms_server::key_stores"),
+    ("kms_key_stores", "kms_service::key_stores"),
     ("kms_keyring", "kms_server"),
     ("kms_operations", "kms_server::operations"),
     ("kms_platform", "kms_server"),
@@ -77,7 +79,7 @@ mod tests {
         tracing::subscriber::with_default(subscriber, probe)
     }
 
-    /// Asserts that each target gets the levels that its name in 0.3.0 would get.
+    /// Asserts that each target gets the levels that its earlier name would get.
     macro_rules! assert_same_levels {
         ($filter:expr, $($old:literal => $new:literal,)+) => {$(
             let old = || [enabled!(target: $old, Level::INFO), enabled!(target: $old, Level::DEBUG)];
@@ -109,7 +111,7 @@ mod tests {
                 "kms_server::backup::schedule" => "kms_tasks::backup::schedule",
                 "kms_server::http::api" => "kms_aws_api::api",
                 "kms_server::http::listener" => "kms_platform::http::listener",
-                "kms_server::key_stores::hsm" => "kms_service::key_stores::hsm",
+                "kms_server::key_stores::hsm" => "kms_key_stores::hsm",
                 "kms_server::node::readiness" => "kms_platform::readiness",
                 "kms_server::node::run" => "kms_server::node::run",
                 "kms_server::seal::manager" => "kms_keyring::seal::manager",
@@ -117,6 +119,22 @@ mod tests {
                 "kms_server::service::work_pool::worker" => "kms_service::work_pool::worker",
                 "kms_server::web_identity" => "kms_iam::web_identity",
                 "kms_server::xks_proxy" => "kms_xks_proxy",
+            }
+        }
+    }
+
+    #[test]
+    fn filter_for_a_crate_selects_the_modules_that_left_it() {
+        for filter in [
+            "warn,kms_service=debug",
+            "debug,kms_service=off",
+            "kms_service::key_stores=debug,kms_service=warn",
+            "info,kms_service::key_stores::hsm=debug,kms_service::audit=off",
+        ] {
+            assert_same_levels! {
+                filter,
+                "kms_service::key_stores::external" => "kms_key_stores::external",
+                "kms_service::key_stores::hsm::keys" => "kms_key_stores::hsm::keys",
             }
         }
     }

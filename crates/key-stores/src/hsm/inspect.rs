@@ -22,12 +22,7 @@ const OTHER_KEY_STORE: &str = "OTHER_KEY_STORE";
 
 impl HsmStores {
     /// Fills in the store's HSMs, its keys that are near their limit, and why this node cannot use it.
-    pub(in crate::key_stores) fn describe(
-        &self,
-        state: &State,
-        store: &KeyStore,
-        health: &mut KeyStoreHealth,
-    ) {
+    pub(crate) fn describe(&self, state: &State, store: &KeyStore, health: &mut KeyStoreHealth) {
         let is_in_use = |name: &KeyName| {
             let key = state
                 .key(name)

@@ -3,7 +3,10 @@
 //! The replicated rows say which key stores are connected. Each node follows them on its own: it starts and
 //! stops its HSM workers and proxy clients, and proposes what it finds out. Nothing here authorizes a call.
 
-pub(crate) mod external;
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod external;
 mod health;
 pub mod hsm;
 mod previous;

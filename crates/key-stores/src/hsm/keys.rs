@@ -4,7 +4,7 @@
 
 use super::HsmStores;
 use super::session::Session;
-use crate::key_stores::UsableKey;
+use crate::UsableKey;
 use kms_crypto::symmetric::hsm::{
     Parts, {self},
 };
