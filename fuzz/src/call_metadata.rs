@@ -3,9 +3,9 @@
 use crate::Seed;
 use crate::inputs::text;
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
-use kms_platform::grpc;
 use kms_platform::identity::{Identity, Subject};
 use kms_service::RequestId;
+use kms_transport::grpc;
 use std::time::Duration;
 
 /// Checks that timeouts are parsed as gRPC specifies, that request ids are kept unchanged, and that each

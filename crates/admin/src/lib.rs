@@ -61,9 +61,6 @@ use kms_keyring::seal::manager::SealManager;
 use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
-use kms_platform::grpc::{
-    Handler, PendingResponse, RequestBody, Router, {self},
-};
 use kms_platform::identity::{Operator, Peer};
 use kms_platform::readiness::Readiness;
 use kms_platform::tls::ListenerTls;
@@ -72,6 +69,9 @@ use kms_service::audit::{Audit, AuditPayload, Unaudited};
 use kms_service::secret_fields::{SecretFields, ZeroizingResponse};
 use kms_service::{Call, CallAction, RequestId, Service};
 use kms_storage::DataFolder;
+use kms_transport::grpc::{
+    Handler, PendingResponse, RequestBody, Router, {self},
+};
 use prost::Message;
 use serde::Serialize;
 use std::future::Future;

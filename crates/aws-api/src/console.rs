@@ -13,7 +13,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use kms_console::{Assets, Site, is_own_host, security_headers};
 use kms_platform::config::{Config, Console, Mode, Origin};
-use kms_platform::http::{HandledRequest, RequestHandler};
+use kms_transport::http::{HandledRequest, RequestHandler};
 use serde_json::json;
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ pub(crate) use codec::Shape;
 
 use bytes::Bytes;
 use codec::{Reader, Value, WrongType, wrong_type};
-use kms_platform::http::SecretBuffer;
+use kms_transport::http::SecretBuffer;
 use value::{Json, Malformed, Members};
 
 /// The member of a batch request that lists its items.

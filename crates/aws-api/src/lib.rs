@@ -2,7 +2,7 @@
 //! signed with SigV4, over HTTP/1.1 or HTTP/2.
 //!
 //! This crate translates messages, identities and errors. It contains no business rules.
-//! docs/reference/http.md describes it for callers. `listener`, `connection` and `body` are in `kms-platform`.
+//! docs/reference/http.md describes it for callers. `listener`, `connection` and `body` are in `kms-transport`.
 //!
 //! ```text
 //! listener ─> connection ─> console                                the web console's static files

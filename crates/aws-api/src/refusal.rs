@@ -6,7 +6,7 @@
 use http::StatusCode;
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
-use kms_platform::http::BodyError;
+use kms_transport::http::BodyError;
 
 /// AWS's message for an unknown access key, an invalid session token and a deactivated key alike.
 const TOKEN_INVALID: &str = "The security token included in the request is invalid.";

@@ -11,13 +11,13 @@ use kms_domain::Operation;
 use kms_domain::vocabulary::Principal;
 use kms_operations::KmsRequest;
 use kms_platform::errors::status;
-use kms_platform::grpc::{
-    Handler, PendingResponse, RequestBody, Router, in_own_task, timeout_of, user_agent, {self},
-};
 use kms_platform::identity::Peer;
 use kms_proto::kms::v1;
 use kms_service::call::{deadline, request_id};
 use kms_service::{Call, CallAction, RequestId, Service, batch};
+use kms_transport::grpc::{
+    Handler, PendingResponse, RequestBody, Router, in_own_task, timeout_of, user_agent, {self},
+};
 use prost::Message;
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! The lowest layer of the server: configuration, errors, clocks, logging, TLS, and the HTTP and gRPC servers.
-//! It has no operations.
+//! The lowest layer of the server: configuration, errors, clocks, logging and TLS. It has no operations.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -13,8 +12,6 @@ pub mod errors;
 pub mod faults;
 pub mod feature_level;
 pub mod file_system;
-pub mod grpc;
-pub mod http;
 pub mod identity;
 pub mod logging;
 pub mod memory;

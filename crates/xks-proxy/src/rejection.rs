@@ -1,7 +1,7 @@
 //! Converts the server's errors to those of the XKS proxy API.
 
 use kms_platform::errors::OperationError;
-use kms_platform::http::BodyError;
+use kms_transport::http::BodyError;
 use kms_xks::ErrorName;
 use kms_xks::proxy::{REQUEST_BYTES_MAX, Rejection};
 

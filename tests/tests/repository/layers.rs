@@ -66,17 +66,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// [`ALLOWED`], except [`NOT_FOR_SERVER`].
 const SERVER_LAYERS: &[(&str, &[&str])] = &[
     ("kms-platform", &[]),
+    ("kms-transport", &["kms-platform"]),
     ("kms-keyring", &["kms-platform"]),
     ("kms-key-stores", &["kms-keyring"]),
     ("kms-service", &["kms-key-stores"]),
     ("kms-operations", &["kms-service"]),
     ("kms-iam", &["kms-service"]),
     ("kms-tasks", &["kms-service"]),
-    ("kms-aws-api", &["kms-operations", "kms-iam"]),
-    ("kms-grpc-api", &["kms-operations", "kms-iam"]),
-    ("kms-xks-proxy", &["kms-service"]),
+    ("kms-aws-api", &["kms-operations", "kms-iam", "kms-transport"]),
+    ("kms-grpc-api", &["kms-operations", "kms-iam", "kms-transport"]),
+    ("kms-xks-proxy", &["kms-service", "kms-transport"]),
     ("kms-kmip-api", &["kms-service"]),
-    ("kms-admin", &["kms-tasks"]),
+    ("kms-admin", &["kms-tasks", "kms-transport"]),
     (
         "kms-server",
         &[

@@ -13,8 +13,8 @@ use kms_iam::{
     sts_operation,
 };
 use kms_platform::errors::OperationError;
-use kms_platform::http::SecretBuffer;
 use kms_service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
+use kms_transport::http::SecretBuffer;
 use std::sync::Arc;
 
 impl AwsApi {

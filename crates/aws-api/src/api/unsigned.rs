@@ -15,10 +15,10 @@ use kms_iam::{
     Form, ResponseValue, SessionRequest, WITH_WEB_IDENTITY, begin_session, check_sts_parameters, role_arn,
 };
 use kms_platform::errors::OperationError;
-use kms_platform::http::SecretBuffer;
 use kms_service::Call;
 use kms_service::call::CALL_DURATION_MAX;
 use kms_service::operation_metrics::count_rejection;
+use kms_transport::http::SecretBuffer;
 use std::sync::Arc;
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@
 
 use super::value::{Json, Members};
 use base64::Engine;
-use kms_platform::http::SecretBuffer;
+use kms_transport::http::SecretBuffer;
 use prost::Message;
 use prost_types::Timestamp;
 use std::borrow::Cow;

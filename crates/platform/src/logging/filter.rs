@@ -27,6 +27,8 @@ const ALIASES: &[(&str, &str)] = &[
     ),
     ("kms_service::work_pool", "kms_server::service::work_pool"),
     ("kms_tasks", "kms_server"),
+    ("kms_transport", "kms_server"),
+    ("kms_transport", "kms_platform"),
     ("kms_kmip_api", "kms_server::kmip"),
     ("kms_xks_proxy", "kms_server::xks_proxy"),
 ];
@@ -110,7 +112,7 @@ mod tests {
                 "kms_server::audit::files" => "kms_service::audit::files",
                 "kms_server::backup::schedule" => "kms_tasks::backup::schedule",
                 "kms_server::http::api" => "kms_aws_api::api",
-                "kms_server::http::listener" => "kms_platform::http::listener",
+                "kms_server::http::listener" => "kms_transport::http::listener",
                 "kms_server::key_stores::hsm" => "kms_key_stores::hsm",
                 "kms_server::node::readiness" => "kms_platform::readiness",
                 "kms_server::node::run" => "kms_server::node::run",
@@ -130,11 +132,16 @@ mod tests {
             "debug,kms_service=off",
             "kms_service::key_stores=debug,kms_service=warn",
             "info,kms_service::key_stores::hsm=debug,kms_service::audit=off",
+            "warn,kms_platform=debug",
+            "kms_platform::http=debug,kms_platform=off",
+            "info,kms_platform::grpc::server=debug,kms_platform::tls=off",
         ] {
             assert_same_levels! {
                 filter,
                 "kms_service::key_stores::external" => "kms_key_stores::external",
                 "kms_service::key_stores::hsm::keys" => "kms_key_stores::hsm::keys",
+                "kms_platform::grpc::server" => "kms_transport::grpc::server",
+                "kms_platform::http::listener" => "kms_transport::http::listener",
             }
         }
     }

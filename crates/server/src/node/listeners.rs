@@ -10,10 +10,6 @@ use kms_iam::web_identity::WebIdentities;
 use kms_keyring::Keyring;
 use kms_kmip_api::{ForwardedChanges, KmipServer};
 use kms_platform::config::HttpListener;
-use kms_platform::grpc::{
-    Handler, MessageLimits, Router, {self},
-};
-use kms_platform::http::{BodyLimits, HttpServer};
 use kms_platform::identity::{
     IdentityError, Peer, {self},
 };
@@ -27,6 +23,10 @@ use kms_service::unflushed_uses::UsageService;
 use kms_service::{Service, ServiceParts};
 use kms_tasks::backup::SharingService;
 use kms_tasks::hierarchy::TransferService;
+use kms_transport::grpc::{
+    Handler, MessageLimits, Router, {self},
+};
+use kms_transport::http::{BodyLimits, HttpServer};
 use kms_xks_proxy::XksProxy;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use http::Request;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use kms_platform::config::Limits;
-use kms_platform::http::{HandledRequest, HttpServer, RequestHandler};
+use kms_transport::http::{HandledRequest, HttpServer, RequestHandler};
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;

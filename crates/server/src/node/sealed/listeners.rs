@@ -7,13 +7,13 @@ use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use kms_platform::config::Config;
-use kms_platform::grpc;
 use kms_platform::identity::{
     Peer, {self},
 };
 use kms_platform::tls::{Identify, incoming};
 use kms_proto::admin::FILE_DESCRIPTOR_SET;
 use kms_proto::admin::v1::admin_server::SERVICE_NAME;
+use kms_transport::grpc;
 use metrics_exporter_prometheus::PrometheusHandle;
 use std::net::SocketAddr;
 use std::sync::Arc;

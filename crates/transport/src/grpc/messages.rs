@@ -3,7 +3,6 @@
 
 use super::body::RequestBody;
 use super::server::PendingResponse;
-use crate::errors::OperationError;
 use crate::http::SecretBuffer;
 use bytes::{BufMut, Bytes};
 use futures_util::stream::BoxStream;
@@ -12,6 +11,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
+use kms_platform::errors::OperationError;
 use prost::Message;
 use tonic::Status;
 use tonic::body::Body;

@@ -1,12 +1,12 @@
 //! Limits the size of request messages, and the time and memory of those that are still arriving.
 
 use super::messages::{PREFIX_BYTES, message_bytes};
-use crate::config::Limits;
-use crate::errors::{OperationError, oversized_request, status};
 use crate::http::{BodyMemory, Reservation};
 use bytes::Bytes;
 use http_body::{Body, Frame};
 use hyper::body::Incoming;
+use kms_platform::config::Limits;
+use kms_platform::errors::{OperationError, oversized_request, status};
 use std::error::Error;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -193,10 +193,10 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::LONG_WAIT;
     use futures_util::stream::BoxStream;
     use futures_util::{FutureExt, StreamExt, stream};
     use http_body_util::{BodyExt, StreamBody};
+    use kms_platform::testing::LONG_WAIT;
     use tonic::Code;
 
     type Unfinished = RequestBody<StreamBody<BoxStream<'static, Result<Frame<Bytes>, Status>>>>;

@@ -1,12 +1,12 @@
 //! The calls that stay open for as long as their caller wants.
 
 use super::server::PendingResponse;
-use crate::errors::{OperationError, status};
 use bytes::Bytes;
 use futures_util::stream;
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
+use kms_platform::errors::{OperationError, status};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

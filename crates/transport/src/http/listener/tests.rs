@@ -2,12 +2,12 @@
 
 use super::super::connection::HandledRequest;
 use super::*;
-use crate::config::Mode;
-use crate::testing::{Authority, HOUR_MS, LONG_WAIT, listener_files};
-use crate::tls::TlsFiles;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
+use kms_platform::config::Mode;
+use kms_platform::testing::{Authority, HOUR_MS, LONG_WAIT, listener_files};
+use kms_platform::tls::TlsFiles;
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
 use std::net::Ipv4Addr;

@@ -124,8 +124,8 @@ impl Wake for Wakeups {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::LONG_WAIT;
     use hyper::rt::Executor as _;
+    use kms_platform::testing::LONG_WAIT;
     use std::sync::atomic::AtomicUsize;
     use tokio::sync::oneshot;
 

@@ -7,7 +7,6 @@
 
 use super::lingering::Lingering;
 use super::open_connections::OpenConnection;
-use crate::config::Limits;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -18,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use kms_platform::config::Limits;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;

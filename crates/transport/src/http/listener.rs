@@ -2,10 +2,10 @@
 
 use super::connection::{Protocols, RequestHandler};
 use super::open_connections::OpenConnections;
-use crate::config::Limits;
-use crate::proxy_protocol::Balancers;
-use crate::tls::{CertificateBoundStream, ReloadingTls};
 use futures_util::FutureExt;
+use kms_platform::config::Limits;
+use kms_platform::proxy_protocol::Balancers;
+use kms_platform::tls::{CertificateBoundStream, ReloadingTls};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,0 +1,7 @@
+//! The HTTP and gRPC servers that the listeners share, and their limits. They know no operations.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod grpc;
+pub mod http;
