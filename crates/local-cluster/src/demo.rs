@@ -14,13 +14,12 @@ use crate::hsm::HSMS;
 use crate::wait::until;
 use anyhow::Context;
 use application::Application;
+use kms_domain::feature_level::PROTECTION_LEVEL;
 use serde_json::Value;
 use std::io::Write;
 use std::time::{Duration, Instant};
 
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
-/// The feature level of protected accounts.
-const PROTECTION_LEVEL: u32 = 13;
 const MESSAGE: &str = "attack at dawn";
 
 /// Runs the demo and leaves every node running. Failover needs three regions. With two, the demo shows an

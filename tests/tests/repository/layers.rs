@@ -58,7 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "kms-local-cluster",
-        &["kms-client", "kms-proto", "kms-setup", "kms-text"],
+        &["kms-client", "kms-domain", "kms-proto", "kms-setup", "kms-text"],
     ),
 ];
 
