@@ -17,8 +17,6 @@ pub const TAG_BYTES: usize = 16;
 pub const ARN_CHARS_MAX: usize = 2048;
 /// The longest id of an external key.
 pub const KEY_ID_CHARS_MAX: usize = 128;
-/// The longest URI path of a key store, including [`PATH_SUFFIX`].
-pub const PATH_CHARS_MAX: usize = 128;
 /// The most values in a key's `keyUsage`.
 pub const KEY_USAGES_MAX: usize = 10;
 /// The most entries in `ekmFleetDetails`.
