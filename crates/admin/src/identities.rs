@@ -124,7 +124,7 @@ impl<T> Page<T> {
             entries.push(entry(row));
         }
 
-        let has_more = last.is_some() && rows.peek().is_some();
+        let has_more = rows.peek().is_some();
         let next_marker = if has_more { last } else { None };
         Ok(Self { entries, next_marker })
     }

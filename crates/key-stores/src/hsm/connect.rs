@@ -61,8 +61,8 @@ impl HsmStores {
 
     /// Tests the password and the HSMs once, and commits the outcome.
     async fn log_in(&self, store: &KeyStore, config: &ClusterConfig, password: &str, deadline: Instant) {
-        let claim = self.parts.propose(report(store, ConnectionEvent::LoginStarted));
-        let claimed = claim.await;
+        let claim = report(store, ConnectionEvent::LoginStarted);
+        let claimed = self.parts.propose(claim).await;
         if claimed.is_err() {
             return sleep(RETRY_PAUSE).await;
         }

@@ -91,15 +91,14 @@ impl Session {
                 rejecting.map(|member| rejection(&store, member.name))
             };
 
-            let proposed = match command {
-                Some(command) => self.parts.propose(command).await.map(drop),
-                None => Ok(()),
-            };
-            if let Err(error) = proposed
-                && self.row().is_some()
-            {
-                tracing::warn!(store = %self.id, %error, "cannot record a rejected password; will retry");
-                sleep(RETRY_PAUSE).await;
+            if let Some(command) = command {
+                let proposed = self.parts.propose(command).await;
+                if let Err(error) = proposed
+                    && self.row().is_some()
+                {
+                    tracing::warn!(store = %self.id, %error, "cannot record a rejected password; will retry");
+                    sleep(RETRY_PAUSE).await;
+                }
             }
             sleep(POLL_INTERVAL).await;
         }

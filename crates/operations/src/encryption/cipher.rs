@@ -18,7 +18,7 @@ pub(super) const FOREIGN_CIPHERTEXT: &str = "The ciphertext refers to a customer
 /// The only valid value in `DryRunModifiers`.
 const IGNORE_CIPHERTEXT: &str = "IGNORE_CIPHERTEXT";
 
-/// The request parameters that select how a plaintext is encrypted.
+/// The request parameters that select how a plaintext is, or was, encrypted.
 pub(super) struct EncryptionTarget<'a> {
     pub(super) key_id: &'a str,
     pub(super) algorithm: EncryptionAlgorithm,

@@ -19,14 +19,13 @@ impl Node {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
         let queries = membership.voter_ids().map(|voter| async move {
-            let advertised = match core.peer(voter) {
-                _ if voter == self.node_id() => Some(core.advertise.clone()),
-                Some(peer) => peer
-                    .identify(RESPONSE_TIMEOUT)
-                    .await
-                    .ok()
-                    .map(|found| found.advertise),
-                None => None,
+            let advertised = if voter == self.node_id() {
+                Some(core.advertise.clone())
+            } else if let Some(peer) = core.peer(voter) {
+                let identified = peer.identify(RESPONSE_TIMEOUT).await;
+                identified.ok().map(|found| found.advertise)
+            } else {
+                None
             };
             (voter, advertised.filter(|url| !url.is_empty()))
         });

@@ -63,11 +63,7 @@ fn acknowledge(shared: &Shared, batch: Vec<Queued>, outcome: Outcome) {
     // Publish the vote before notifying callers. Linearizable reads require a vote to be visible
     // by the time any node can rely on it.
     shared.batch_flushed(sequence, bytes, outcome.vote);
-    shared.flushed_index.send_if_modified(|index| {
-        let changed = *index != outcome.flushed_index;
-        *index = outcome.flushed_index;
-        changed
-    });
+    shared.flushed_index.send_replace(outcome.flushed_index);
 
     for waiter in batch.into_iter().filter_map(waiter_of) {
         waiter.send(Ok(()));

@@ -217,7 +217,7 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
                 name.first = sequence;
                 name.earliest_ms = ms;
                 name.until_ms = ms;
-            } else if !fits_in(&name, sequence, ms) || text.len() + line.len() > LINES_BYTES {
+            } else if !is_next_in_object(&name, sequence, ms) || text.len() + line.len() > LINES_BYTES {
                 step = Step::Behind;
                 break 'reading;
             }
@@ -253,6 +253,6 @@ fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Resu
 }
 
 /// Whether a line directly follows the lines of the object `name`, and was written in the same hour.
-fn fits_in(name: &Name, sequence: u64, ms: u64) -> bool {
+fn is_next_in_object(name: &Name, sequence: u64, ms: u64) -> bool {
     sequence == name.next() && ms / HOUR_MS == name.until_ms / HOUR_MS
 }

@@ -30,7 +30,6 @@ pub(super) fn read_gauges(node: &MetricSources) {
     read_audit(&node.audit);
     read_disk(node);
 
-    let view = node.raft.view();
     let now = node.clock.now();
     read_outbox(&view.state, now);
     gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
