@@ -212,7 +212,7 @@ impl AdminCall {
 
         self.check_another_seal_opens(&name, others.clone()).await?;
         if !request.compromised {
-            Box::pin(self.await_backup_opened_by(&name, others)).await?;
+            Box::pin(self.await_backup_that_opens_without(&name, others)).await?;
         }
 
         if !request.dry_run {
@@ -232,7 +232,11 @@ impl AdminCall {
     }
 
     /// Waits until one of `others` opens the backup from which a restore would start.
-    async fn await_backup_opened_by(&self, name: &SealName, others: Vec<Seal>) -> Result<(), OperationError> {
+    async fn await_backup_that_opens_without(
+        &self,
+        name: &SealName,
+        others: Vec<Seal>,
+    ) -> Result<(), OperationError> {
         let Some(backups) = &self.backups else {
             return Ok(());
         };

@@ -76,9 +76,12 @@ pub async fn prepare(
     let source = hsms.remove(choose_source(&hsms, &failures, options)?);
     let trusted = decide_trust(&source, &hsms, options)?;
 
-    let outcome = match source.trusted {
-        Some(_) => Prepared::Unchanged,
-        None => source.generate().await.map(|()| Prepared::Generated)?,
+    let has_transfer_key = source.trusted.is_some();
+    let outcome = if has_transfer_key {
+        Prepared::Unchanged
+    } else {
+        source.generate().await?;
+        Prepared::Generated
     };
     let sample = source
         .connection

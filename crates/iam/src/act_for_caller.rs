@@ -73,7 +73,7 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         let name = service_name_of(service, &call.context.caller, state)?;
 
         check_scope_and_age(service, request, &name, call.context.time)?;
-        let (caller, secret) = claimed_signer(service, state, request, call.context.time)?;
+        let (signer, secret) = claimed_signer(service, state, request, call.context.time)?;
         if !presented.is_signed_with(&secret) {
             return Err(invalid_signed_request());
         }
@@ -87,8 +87,8 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         let mut session = Session {
             id: AccessKeyId::temporary(service.keyring.random_bytes()),
             via: Some(via),
-            expires_at: caller.expires_at.min(Timestamp(until)),
-            ..caller
+            expires_at: signer.expires_at.min(Timestamp(until)),
+            ..signer
         };
         // Blocking the service also ends the session.
         session.inherited.add_origin(state, &call.context.caller);
@@ -101,7 +101,8 @@ pub(crate) async fn act_for_caller<'a, R: SignedRequest<'a>>(
         service.record_use(used, &name);
 
         let account = session.principal.account();
-        let answer = issue(service, state, &session, 0)?
+        let token_chars_min = 0;
+        let answer = issue(service, state, &session, token_chars_min)?
             .response
             .with("CallerArn", session.principal.to_string())
             .with("CallerAccount", account.to_string());

@@ -134,7 +134,7 @@ impl Keyring {
         let [
             version @ (VERSION | SERVICE_SESSION_VERSION),
             source,
-            own,
+            key_for_source,
             ciphertext,
             others @ ..,
         ] = parts.as_slice()
@@ -144,7 +144,7 @@ impl Keyring {
         let is_service_session = *version == SERVICE_SESSION_VERSION;
 
         let mut rest = Vec::with_capacity(token.len());
-        for part in [version, source, own].into_iter().chain(others) {
+        for part in [version, source, key_for_source].into_iter().chain(others) {
             push(&mut rest, part);
         }
 
@@ -154,12 +154,12 @@ impl Keyring {
             .ok_or_else(invalid)?;
         let region = region_of(state)?;
         let key = if source == region.name {
-            let key_id = WrappingKey::id_of(own).map_err(|_| invalid())?;
+            let key_id = WrappingKey::id_of(key_for_source).map_err(|_| invalid())?;
             if !state.accepts_sessions_of(key_id) {
                 return Err(invalid());
             }
             let wrapping_key = self.wrapping_key(state, key_id)?;
-            let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), own);
+            let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), key_for_source);
             opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
         } else {
             let peer = state.site(&source).ok_or_else(invalid)?;

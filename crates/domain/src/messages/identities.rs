@@ -10,7 +10,7 @@ use crate::model::multi_region::{
 };
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::addresses::address_problem;
-use crate::multi_region::identities::home_row::{check_row, is_reported, refused};
+use crate::multi_region::identities::home_row::{ShipmentKind, check_row, refused, shipment_kind};
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
 use crate::recovery::homes::check_report;
 use crate::state::RegionStatus;
@@ -37,11 +37,12 @@ pub fn ship_identity<R: Reseal>(
         return Ok(None);
     };
 
-    let reported = is_reported(state, region, row, &peer.name);
-    let ships_own = state.region_status() != Some(RegionStatus::CatchingUp);
-    let Some(reported) = reported.filter(|reported| *reported || ships_own) else {
+    let Some(kind) = shipment_kind(state, region, row, &peer.name) else {
         return Ok(None);
     };
+    if kind == ShipmentKind::OwnRecord && state.region_status() == Some(RegionStatus::CatchingUp) {
+        return Ok(None);
+    }
 
     let record = match id {
         IdentityId::Account(id) => state
@@ -63,7 +64,7 @@ pub fn ship_identity<R: Reseal>(
         from: region.name.clone(),
         from_incarnation: region.incarnation,
         to: peer.name.clone(),
-        lost_home: reported.then(|| row.home().clone()),
+        lost_home: (kind == ShipmentKind::Report).then(|| row.home().clone()),
         record,
     }))
 }

@@ -40,7 +40,8 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
         .clock
         .region()
         .is_some_and(|now| now.since_ms(median) > LOG_TIME_STEP_MS_MAX);
-    if (is_held || is_outdated) && log_time != Timestamp::default() {
+    let is_first_pulse = log_time == Timestamp::default();
+    if (is_held || is_outdated) && !is_first_pulse {
         return;
     }
 

@@ -167,28 +167,36 @@ where
     }
 }
 
-/// How an identity is shipped to `peer`: `Some(true)` as a report on a lost home's identity, `Some(false)` as
-/// this home's own record, and `None` if it is not shipped.
-pub(crate) fn is_reported(
+/// The form in which a region ships an identity.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShipmentKind {
+    /// The record of an identity whose home is this region.
+    OwnRecord,
+    /// A report on an identity whose home is lost.
+    Report,
+}
+
+/// Returns how an identity is shipped to `peer`, or `None` if it is not shipped.
+pub(crate) fn shipment_kind(
     state: &State,
     region: &Region,
     row: &dyn HasHome,
     peer: &RegionName,
-) -> Option<bool> {
+) -> Option<ShipmentKind> {
     if !state.has_lost_home(row.home(), row.revision()) {
-        return (*row.home() == region.name).then_some(false);
+        return (*row.home() == region.name).then_some(ShipmentKind::OwnRecord);
     }
 
     // A queued report may be for the successor of an earlier failover.
     let is_due = state.outbox_row(peer, &row.id().into()).is_some();
     let is_successor = state.successor_of(row) == Some(peer);
     let knows_less = peer != row.home() || state.was_restored(peer);
-    (knows_less && (is_due || is_successor)).then_some(true)
+    (knows_less && (is_due || is_successor)).then_some(ShipmentKind::Report)
 }
 
 /// Queues every identity that this region must ship or report to `peer`.
 pub(crate) fn mark_home_rows_dirty(state: &State, changes: &mut Changes, region: &Region, peer: &RegionName) {
-    let must_send = |row: &&dyn HasHome| is_reported(state, region, *row, peer).is_some();
+    let must_send = |row: &&dyn HasHome| shipment_kind(state, region, *row, peer).is_some();
     for row in state.home_rows().filter(must_send) {
         mark_dirty(state, changes, peer, row.id().into());
     }

@@ -142,14 +142,15 @@ fn rejoin_replica(
     changes: &mut Changes,
 ) {
     let mut key = held.clone();
-    if let Some(copy) = &mut key.multi_region {
-        let incarnations = replicas_to_record(state, copy, from, claim);
+    if let Some(updated) = &mut key.multi_region {
+        let incarnations = replicas_to_record(state, updated, from, claim);
         let new = incarnations
             .iter()
             .map(|(name, incarnation)| (name, *incarnation));
-        for (region, replica) in unacknowledged_replicas(new, &BTreeSet::new()) {
-            if copy.replicas.len() < REPLICAS_PER_KEY_MAX || copy.replicas.contains_key(&region) {
-                copy.replicas.insert(region, replica);
+        let excluded = BTreeSet::new();
+        for (region, replica) in unacknowledged_replicas(new, &excluded) {
+            if updated.replicas.len() < REPLICAS_PER_KEY_MAX || updated.replicas.contains_key(&region) {
+                updated.replicas.insert(region, replica);
             }
         }
     }
