@@ -189,7 +189,8 @@ impl AdminCall {
         self.seals.change(move |store| store.store(seal, &root)).await
     }
 
-    /// Removes a seal, provided that the node can start and the region can be restored without it.
+    /// Removes a seal, provided that the node can start and the region can be restored without it. A
+    /// compromised seal is removed without waiting for a backup that the other seals open.
     pub(crate) async fn remove_seal(
         &self,
         request: v1::RemoveSealRequest,

@@ -184,6 +184,7 @@ impl Node {
         let core = &self.inner.core;
         let node_id = moved.node_id;
 
+        // If the operator named a store, it must be the member's.
         let membership = core.settled_membership(deadline).await?;
         let known = member_of(&membership, node_id)?;
         moved

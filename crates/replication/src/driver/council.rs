@@ -76,6 +76,7 @@ impl Handle {
                 .map_err(too_few)??
             {
                 Attempt::Decided(resolution) => {
+                    // The council has decided. This writes its decision to the region's own Raft log.
                     propose(shared, Command::AdoptResolution(resolution), deadline).await?;
                 }
                 Attempt::Preempted(_) if Instant::now() >= deadline => {

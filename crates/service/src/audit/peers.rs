@@ -135,6 +135,8 @@ impl Audit {
         trails
     }
 
+    /// Reads about [`READ_BYTES`] bytes of a trail that this node keeps: by default its own, or else its separate
+    /// trail of changes, or a former node's trail.
     fn read_here(&self, trail: Option<u64>, from: u64) -> io::Result<ReadAuditTrailResponse> {
         let node = self.node.node_id();
         let mut other_trails = self.former_trails();

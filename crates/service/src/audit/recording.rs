@@ -184,17 +184,18 @@ impl<'a, A: CallAction> Recording<'a, A> {
             .map_err(|error| unwritten(error, false))
     }
 
-    /// Builds the record of some items, as the single operation would.
+    /// Builds one record for a group of items in a batch, as the single operation would.
     fn item_entry(&mut self, group: &ItemGroup) -> Entry {
         self.event_id = event_id(self.call.context.time.0);
         let own = with_defaults(self.action.name(), group.request.audit_json());
-        // The record of a cancellation needs the shared parameters.
+        // The batch's parameters are put back below, because a later cancellation records them.
         let shared = std::mem::replace(&mut self.parameters, own);
 
         let error = group.error.as_ref().map(|error| describe(self.action, error));
         let mut event = self.event(&self.audit.node.view().state, &group.rulings, error);
         let additional = event.additional_event_data.get_or_insert_default();
         additional.item_count = Some(group.count as u64);
+        // The record says whether these items were sent to the KMS from which the key was adopted.
         additional.previous_kms = group
             .foreign
             .is_some_and(|item| self.call.previous_responses().contains_key(&item));

@@ -247,6 +247,7 @@ impl Audit {
                 .collect();
             let later = self.search_on(requests).await;
 
+            // Unless a later page has an older copy, the last one on this page is spared.
             if later.iter().flatten().all(|answer| answer.lines.is_empty()) {
                 copies.pop();
             }

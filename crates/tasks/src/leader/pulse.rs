@@ -34,8 +34,9 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
         (state.log_time(), state.wants_pulse(median))
     };
 
-    // A pulse also starts waiting periods, which would end early if they started at an outdated time.
+    // Log time takes a large step only once the new time has lasted.
     let is_held = leader.clock.remaining_hold(log_time, median).is_some();
+    // A pulse also starts waiting periods, which would end early if they started at an outdated time.
     let is_outdated = leader
         .clock
         .region()

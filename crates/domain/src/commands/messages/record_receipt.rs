@@ -36,6 +36,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
                 }
         );
 
+    // The receipt for a report has no stamp. An orphan, whose primary is lost, ships claims instead of records.
     match &receipt.stamp {
         _ if is_implausible => {}
         _ if is_for_notice => apply_notice_receipt(state, receipt, &mut changes),
@@ -51,6 +52,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
         Some(stamp) => apply_record_receipt(state, region, proposal, receipt, stamp, &mut changes),
     }
 
+    // The peer needs nothing more if no outbox row remains after these changes.
     let settled = match changes.pending(&RowKey::Outbox(receipt.from.clone(), receipt.key.into())) {
         Some(row) => row.is_none(),
         None => state.outbox_row(&receipt.from, &receipt.key.into()).is_none(),

@@ -132,7 +132,8 @@ pub(crate) fn respond_to_claim(
     }
 }
 
-/// Records a returned claimant as a replica of the primary `held`, and queues the record for it.
+/// Records a returned claimant as a replica of the primary `held`, and queues the record for it. `copy` is the
+/// multi-Region part of `held`, and `from` is the claimant.
 fn rejoin_replica(
     state: &State,
     held: &Key,
