@@ -255,9 +255,10 @@ impl Sample for IdentityId {
 
 impl Sample for RecordId {
     fn sample(source: &mut Source) -> Self {
-        match source.draw() {
-            true => Self::Key(source.draw()),
-            false => Self::Identity(source.draw()),
+        if source.draw() {
+            Self::Key(source.draw())
+        } else {
+            Self::Identity(source.draw())
         }
     }
 }

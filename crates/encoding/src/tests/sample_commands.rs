@@ -147,18 +147,20 @@ impl<M: Sample> Sample for ShipmentBody<M> {
 
 impl<M: Sample> Sample for AnyShipment<M> {
     fn sample(source: &mut Source) -> Self {
-        match source.draw() {
-            true => Self::Key(source.draw()),
-            false => Self::Identity(source.draw()),
+        if source.draw() {
+            Self::Key(source.draw())
+        } else {
+            Self::Identity(source.draw())
         }
     }
 }
 
 impl Sample for AnyReceipt {
     fn sample(source: &mut Source) -> Self {
-        match source.draw() {
-            true => Self::Key(source.draw()),
-            false => Self::Identity(source.draw()),
+        if source.draw() {
+            Self::Key(source.draw())
+        } else {
+            Self::Identity(source.draw())
         }
     }
 }

@@ -63,9 +63,10 @@ impl Sample for BTreeMap<String, ConnectionErrorCode> {
 
 impl Sample for Backend {
     fn sample(source: &mut Source) -> Self {
-        match source.draw() {
-            true => Self::Hsm(source.draw()),
-            false => Self::Proxy(source.draw()),
+        if source.draw() {
+            Self::Hsm(source.draw())
+        } else {
+            Self::Proxy(source.draw())
         }
     }
 }
