@@ -18,3 +18,6 @@ pub use server::{Handler, PendingResponse, in_own_task, serve};
 // Exported for kms-fuzz, which could otherwise reach this parser only through a running node.
 #[doc(hidden)]
 pub use metadata::timeout;
+
+#[cfg(test)]
+mod tests;
