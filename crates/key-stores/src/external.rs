@@ -7,7 +7,7 @@ mod failure;
 mod monitor;
 mod proxy;
 
-use super::{KmsCall, Parts, UsableKey};
+use super::{KeyProof, KmsCall, Parts};
 use failure::{Failure, Purpose};
 use kms_authz::Caller;
 use kms_crypto::MaterialName;
@@ -104,7 +104,7 @@ impl ExternalStores {
     pub async fn encrypt(
         &self,
         call: &impl KmsCall,
-        key: &impl UsableKey,
+        key: &impl KeyProof,
         name: &MaterialName,
         context: &EncryptionContext,
         inner: &[u8],
@@ -137,7 +137,7 @@ impl ExternalStores {
     pub async fn decrypt(
         &self,
         call: &impl KmsCall,
-        key: &impl UsableKey,
+        key: &impl KeyProof,
         name: &MaterialName,
         context: &EncryptionContext,
         ciphertext: &[u8],
@@ -170,7 +170,7 @@ impl ExternalStores {
     }
 
     /// Logs that the result of [`Self::decrypt`] does not decrypt, and returns the error for the caller.
-    pub fn invalid_inner_ciphertext(&self, key: &impl UsableKey) -> OperationError {
+    pub fn invalid_inner_ciphertext(&self, key: &impl KeyProof) -> OperationError {
         let failure = Failure::InvalidInnerCiphertext;
         if let Some(proxy) = key
             .state()
@@ -241,7 +241,7 @@ fn backend(store: &KeyStore) -> Result<&ProxyBackend, KmsError> {
 }
 
 /// Returns the key store of an external key, and its id there.
-fn external_key(key: &impl UsableKey) -> Result<(&KeyStore, &str), KmsError> {
+fn external_key(key: &impl KeyProof) -> Result<(&KeyStore, &str), KmsError> {
     let xks_key_id = key
         .row()
         .store
@@ -277,7 +277,7 @@ fn principal_metadata(call: &impl KmsCall, state: &State) -> RequestMetadata {
 }
 
 /// The metadata of Encrypt and Decrypt.
-fn key_metadata(call: &impl KmsCall, key: &impl UsableKey) -> RequestMetadata {
+fn key_metadata(call: &impl KmsCall, key: &impl KeyProof) -> RequestMetadata {
     let via = match &call.context().caller {
         Caller::Session(session) => session.via.as_ref(),
         _ => None,

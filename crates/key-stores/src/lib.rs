@@ -12,7 +12,7 @@ pub mod hsm;
 mod previous;
 mod request;
 
-pub use request::{KmsCall, UsableKey};
+pub use request::{KeyProof, KmsCall};
 
 use external::ExternalStores;
 use hsm::HsmStores;

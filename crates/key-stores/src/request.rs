@@ -19,7 +19,7 @@ pub trait KmsCall {
 
 /// A key that the caller is authorized to use, and whose state allows the operation. Key stores check neither,
 /// so only a type that proves both may implement this trait.
-pub trait UsableKey {
+pub trait KeyProof {
     /// The key's stored row.
     fn row(&self) -> &Key;
 

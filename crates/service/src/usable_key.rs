@@ -8,7 +8,7 @@ use kms_domain::vocabulary::{
     MacAlgorithm, SigningAlgorithm,
 };
 use kms_domain::{KmsError, State};
-use kms_key_stores::UsableKey;
+use kms_key_stores::KeyProof;
 use kms_platform::errors::OperationError;
 use std::fmt::Display;
 use std::ops::Deref;
@@ -56,7 +56,7 @@ impl Deref for CheckedKey {
     }
 }
 
-impl UsableKey for CheckedKey {
+impl KeyProof for CheckedKey {
     fn row(&self) -> &Key {
         self.0.row()
     }

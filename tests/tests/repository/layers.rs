@@ -311,6 +311,19 @@ fn server_crates_stay_small() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The key stores lie below the service, so the compiler cannot reserve their trait for the service's proof.
+#[test]
+fn only_a_checked_key_reaches_the_key_stores() -> anyhow::Result<()> {
+    let sources = files::rust_sources("crates")?;
+    let implementations: Vec<_> = sources
+        .lines()
+        .filter(|line| line.contains("KeyProof for "))
+        .collect();
+
+    assert_eq!(implementations, ["impl KeyProof for CheckedKey {"]);
+    Ok(())
+}
+
 #[test]
 fn each_engine_is_used_by_one_crate() {
     let dependencies = dependencies(&metadata());

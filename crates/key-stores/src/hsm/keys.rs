@@ -4,7 +4,7 @@
 
 use super::HsmStores;
 use super::session::Session;
-use crate::UsableKey;
+use crate::KeyProof;
 use kms_crypto::symmetric::hsm::{
     Parts, {self},
 };
@@ -86,7 +86,7 @@ impl HsmStores {
     }
 
     /// Prepares the material `row` of a key for use.
-    pub fn key(&self, key: &impl UsableKey, row: &Material) -> Result<HsmKey, OperationError> {
+    pub fn key(&self, key: &impl KeyProof, row: &Material) -> Result<HsmKey, OperationError> {
         let store = key.state().key_store_of(key.row());
         let store = store.ok_or_else(|| KmsError::KeyUnavailable(key.arn().clone()))?;
         Ok(HsmKey {
@@ -100,7 +100,7 @@ impl HsmStores {
     }
 
     /// Checks that the key has not reached its limit of encryptions.
-    pub fn check_may_encrypt(&self, key: &impl UsableKey) -> Result<(), KmsError> {
+    pub fn check_may_encrypt(&self, key: &impl KeyProof) -> Result<(), KmsError> {
         let recorded = key.state().encryption_count(&key.row().name);
         self.counts.check(key.row().name, recorded).map_err(|limit| {
             let text = format!(
