@@ -236,3 +236,8 @@ pub const ADOPTION_LEVEL: u32 = 13;
 
 /// A failover does not generate the user of an access key again if the lost home has deleted or renamed it.
 pub const GENERATED_USERS_LEVEL: u32 = 13;
+
+// Level 14
+
+/// A revocation survives every failover, return and restore that has a record of it.
+pub const KEPT_REVOCATIONS_LEVEL: u32 = 14;
