@@ -37,3 +37,4 @@ pub mod reply;
 pub mod revocation_lists;
 mod row_kinds;
 pub mod rows;
+pub mod setting;

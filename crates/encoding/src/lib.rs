@@ -25,6 +25,7 @@ mod proxy_stores;
 mod replies;
 mod row_key;
 mod rows;
+mod settings;
 mod vocabulary;
 mod wire;
 

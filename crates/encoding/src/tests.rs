@@ -11,3 +11,4 @@ mod sample_commands;
 mod sample_key_stores;
 mod sample_kmip;
 mod sample_rows;
+mod sample_settings;

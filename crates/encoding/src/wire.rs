@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kms_domain::Operation;
 use kms_domain::model::policy_text::PolicyText;
 use kms_domain::model::protocol_text::StoredReason;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, GrantId, GrantOperation, IamId, ImportTokenId, Incarnation, Malformed,
     MaterialId, Principal, RegionMap, RegionName, RegionSet, Timestamp,
@@ -183,7 +184,8 @@ texts!(
     KmipState,
     Operation,
     Principal,
-    RegionName
+    RegionName,
+    Setting
 );
 
 fn parsed<T: FromStr<Err = Malformed> + Display>(text: &str, field: &'static str) -> Result<T, DecodeError> {

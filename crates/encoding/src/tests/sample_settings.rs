@@ -1,0 +1,41 @@
+//! Random settings of keys and IAM resources.
+
+use kms_domain::model::setting::{Setting, Value};
+
+use super::sample::{Sample, Source};
+
+impl Sample for Setting {
+    fn sample(source: &mut Source) -> Self {
+        match source.below(16) {
+            0 => Self::Policy,
+            1 => Self::TrustPolicy,
+            2 => Self::InlinePolicy(source.draw()),
+            3 => Self::AttachedPolicy(source.draw()),
+            4 => Self::Boundary,
+            5 => Self::Group(source.draw()),
+            6 => Self::Device(source.draw(), source.draw()),
+            7 => Self::ClientId(source.draw()),
+            8 => Self::KeySet,
+            9 => Self::Thumbprints,
+            10 => Self::SessionDuration,
+            11 => Self::Name,
+            12 => Self::Description,
+            13 => Self::Tag(source.draw()),
+            14 => Self::Alias(source.draw()),
+            _ => Self::KmipState,
+        }
+    }
+}
+
+impl Sample for Value {
+    fn sample(source: &mut Source) -> Self {
+        match source.below(6) {
+            0 => Self::Present,
+            1 => Self::Policy(source.draw()),
+            2 => Self::Text(source.draw()),
+            3 => Self::Reference(source.draw()),
+            4 => Self::Seconds(source.draw()),
+            _ => Self::KmipState(source.draw()),
+        }
+    }
+}
