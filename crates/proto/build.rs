@@ -37,6 +37,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         .descriptor_pool();
     let secret = declared::secret_messages(&declared);
     fs::write(out.join("declared.rs"), declared::macros(&declared, &secret))?;
+    fs::write(
+        out.join("access_effects.rs"),
+        declared::access_effects(&declared)?,
+    )?;
 
     let mut config = Config::new();
     // Use ordered maps, because hashed or printed output must not depend on a hasher's seed.

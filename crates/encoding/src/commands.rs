@@ -50,8 +50,8 @@ macro_rules! content {
 /// Maps each command to the protobuf variant of the same name.
 macro_rules! commands {
     ($(
-        $(#[$doc:meta])* $level:literal $command:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($proposal_argument:ident)?);
+        $(#[$doc:meta])* $level:literal $access:ident $command:ident($content:ty) $(in $message:ident)?
+            $({ $($field:ident),+ })? by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
         $($(messages! { command::$command => $command { $($field),+ }; })?)+
 

@@ -94,6 +94,11 @@ pub struct Iam {
 
 macro_rules! operations {
     ($($kind:ident $name:ident by $module:ident::$function:ident($($of:expr)?);)+) => {
+        $(const _: () = assert!(
+            matches!(stringify!($kind).as_bytes(), b"read") || kms_proto::revocations::is_declared(stringify!($name)),
+            concat!("declare in kms_proto::revocations whether ", stringify!($name), " can take access away"),
+        );)+
+
         impl IamOperation {
             /// Returns the operation with this name, if it is supported.
             pub fn named(name: &str) -> Option<Self> {

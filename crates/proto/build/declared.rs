@@ -5,7 +5,8 @@
 use std::fmt::Write;
 
 use prost_reflect::{
-    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ServiceDescriptor, Value,
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
+    ServiceDescriptor, Value,
 };
 use tonic_prost_build::Config;
 
@@ -150,14 +151,7 @@ fn operations(service: &ServiceDescriptor) -> String {
         if method.is_server_streaming() || method.name().starts_with(BATCH) {
             continue;
         }
-        let level = method
-            .options()
-            .get_field_by_name("idempotency_level")
-            .map(|level| level.into_owned());
-        let kind = match level {
-            Some(Value::EnumNumber(1)) => "look",
-            _ => "change",
-        };
+        let kind = if is_read_only(&method) { "look" } else { "change" };
         let name = method.name();
         let _ = writeln!(
             rows,
@@ -168,6 +162,37 @@ fn operations(service: &ServiceDescriptor) -> String {
         );
     }
     rows
+}
+
+fn is_read_only(method: &MethodDescriptor) -> bool {
+    let options = method.options();
+    let level = options.get_field_by_name("idempotency_level");
+    matches!(level.as_deref(), Some(Value::EnumNumber(1)))
+}
+
+/// Generates a slice with the `access` option of every KMS and admin operation that has side effects.
+pub(crate) fn access_effects(pool: &DescriptorPool) -> Result<String, String> {
+    let mut rows = String::new();
+    for api in ["concord.kms.v1.Kms", "concord.kms.admin.v1.Admin"] {
+        let service = pool
+            .get_service_by_name(api)
+            .ok_or_else(|| format!("proto/ has no {api}"))?;
+        for method in service.methods().filter(|method| !is_read_only(method)) {
+            let name = method.name();
+            let options = method.options();
+            let option = options
+                .extensions()
+                .find(|(extension, _)| extension.name() == "access");
+            let Some(effect) = option.and_then(|(_, value)| value.as_str()) else {
+                return Err(format!(
+                    "{api}.{name} must declare whether it can take access away: see `option (access)` in kms.proto"
+                ));
+            };
+
+            let _ = writeln!(rows, "(\"{name}\", AccessEffect::{}),", capitalized(effect));
+        }
+    }
+    Ok(format!("&[\n{rows}]\n"))
 }
 
 /// Generates one row per batch operation, such as `batch_encrypt BatchEncrypt Encrypt BatchEncryptRequest ->

@@ -1,6 +1,6 @@
 //! Code generated from proto/: the public APIs, the RPCs between nodes and regions, and the encoding of log
-//! entries, rows and snapshots. Apart from [`protocol_text`] and [`admin_access`], this crate does not
-//! interpret messages.
+//! entries, rows and snapshots. Apart from [`protocol_text`], [`admin_access`] and [`revocations`], this
+//! crate does not interpret messages.
 
 include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
@@ -8,6 +8,7 @@ pub mod admin_access;
 mod audit_serde;
 pub mod protocol_text;
 mod redacted;
+pub mod revocations;
 
 /// The generated code. It requires modules that mirror the .proto packages.
 #[allow(missing_docs, unreachable_pub, clippy::all, rustdoc::all)]

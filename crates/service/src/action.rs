@@ -40,6 +40,17 @@ impl CallAction for KmipOperation {
     }
 }
 
+const _: () = {
+    let mut remaining = KmipOperation::ALL;
+    while let [operation, rest @ ..] = remaining {
+        assert!(
+            !KmipOperation::is_change(*operation) || kms_proto::revocations::is_declared(operation.as_str()),
+            "declare in kms_proto::revocations whether the new KMIP operation can take access away",
+        );
+        remaining = rest;
+    }
+};
+
 macro_rules! operations {
     ($($method:ident $name:ident $kind:ident $request:ident -> $response:ident;)+) => {
         impl CallAction for Operation {

@@ -49,8 +49,8 @@ macro_rules! call_handler {
 
 macro_rules! dispatch {
     ($(
-        $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($proposal_argument:ident)?);
+        $(#[$doc:meta])* $level:literal $access:ident $name:ident($content:ty) $(in $message:ident)?
+            $({ $($field:ident),+ })? by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
         /// Calls the handler of the proposal's command.
         pub(crate) fn dispatch(state: &State, proposal: &Proposal) -> Outcome {

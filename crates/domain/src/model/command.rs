@@ -2,6 +2,7 @@
 
 pub use super::adoption::{AdoptKey, RecordReaders};
 pub use super::backup::{AdoptBackupStore, RecordBackupProgress, RequireBackup};
+pub use super::command_table::CommandAccess;
 use super::council::{BallotId, Motion, Resolution};
 use super::endpoints::PublishedEndpoints;
 use super::grant::Grant;
@@ -36,13 +37,22 @@ use std::sync::Arc;
 
 macro_rules! commands {
     ($(
-        $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($proposal_argument:ident)?);
+        $(#[$doc:meta])* $level:literal $access:ident $name:ident($content:ty) $(in $message:ident)?
+            $({ $($field:ident),+ })? by $module:ident::$handler:ident($($proposal_argument:ident)?);
     )+) => {
         /// A change to the state. The proposer supplies all ids, key material and times.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Command {
             $($(#[$doc])* $name($content),)+
+        }
+
+        impl Command {
+            /// What this kind of command can do to existing access.
+            pub const fn access(&self) -> CommandAccess {
+                match self {
+                    $(Self::$name(_) => CommandAccess::$access,)+
+                }
+            }
         }
     };
 }
@@ -50,6 +60,11 @@ macro_rules! commands {
 crate::every_command!(commands);
 
 impl Command {
+    /// Whether this kind of command can take access away. Its content is not examined.
+    pub const fn can_revoke(&self) -> bool {
+        matches!(self.access(), CommandAccess::Edits | CommandAccess::Removes)
+    }
+
     /// Whether the command only records time, usage or backup progress. A region logs such commands even if
     /// no caller changes anything, and a restore can do without the newest ones.
     pub const fn is_bookkeeping(&self) -> bool {

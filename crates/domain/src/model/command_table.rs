@@ -1,9 +1,24 @@
 //! The table of all commands. The `Command` enum, its encoding and the dispatch to handlers are generated
 //! from it.
 
+/// What a command can do to existing access.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CommandAccess {
+    /// It takes no access away, although it may add some.
+    Keeps,
+    /// It takes no access away itself, but a region must accept it even with full disks: it delivers, confirms or
+    /// corrects revocations, or keeps stored keys usable. Repeating it must not make the state grow.
+    Assists,
+    /// It can add or remove access, depending on its content.
+    Edits,
+    /// It only deletes, removes or disables something that can give access.
+    Removes,
+}
+
 /// Invokes the macro `$adapter` with the table of all commands. Each entry has, in order:
 ///
 /// - the feature level that a region needs before the command may enter its log;
+/// - whether it can take access away, as a [`CommandAccess`](crate::model::command::CommandAccess);
 /// - the command's name and payload type;
 /// - after `in`, the protobuf message that wraps the payload, if there is one;
 /// - in braces, the payload's fields, if its struct and its message are named after the command and have the
@@ -14,246 +29,252 @@ macro_rules! every_command {
     ($adapter:ident) => {
         $adapter! {
             /// Creates the region.
-            0 Bootstrap(Bootstrap) {
+            0 Keeps Bootstrap(Bootstrap) {
                 cluster, region, incarnation, wrapping_key, hpke_key, signing_public, signing_private_wrapped,
                 feature_level, is_witness
             } by bootstrap::handle();
             /// Advances log time.
-            1 Pulse(Pulse) { readings } by pulse::handle();
+            1 Assists Pulse(Pulse) { readings } by pulse::handle();
             /// Raises the feature level to one that all nodes support.
-            0 RaiseFeatureLevel(RaiseFeatureLevel) { level } by raise_feature_level::handle();
+            0 Keeps RaiseFeatureLevel(RaiseFeatureLevel) { level } by raise_feature_level::handle();
             /// CreateKey.
-            1 CreateKey(Box<CreateKey>) {
+            1 Keeps CreateKey(Box<CreateKey>) {
                 name, spec, usage, origin, description, policy, tags, multi_region, material
             } by create_key::handle(proposal);
             /// EnableKey.
-            1 EnableKey(KeyName) by enable_key::handle();
+            1 Keeps EnableKey(KeyName) by enable_key::handle();
             /// DisableKey.
-            1 DisableKey(KeyName) by disable_key::handle(proposal);
+            1 Removes DisableKey(KeyName) by disable_key::handle(proposal);
             /// UpdateKeyDescription.
-            1 UpdateKeyDescription(UpdateKeyDescription) { key, description } by update_key_description::handle();
+            1 Keeps UpdateKeyDescription(UpdateKeyDescription) { key, description } by update_key_description::handle();
             /// PutKeyPolicy.
-            2 PutKeyPolicy(PutKeyPolicy) { key, policy } by put_key_policy::handle();
+            2 Edits PutKeyPolicy(PutKeyPolicy) { key, policy } by put_key_policy::handle();
             /// ScheduleKeyDeletion.
-            1 ScheduleKeyDeletion(ScheduleKeyDeletion) {
+            1 Removes ScheduleKeyDeletion(ScheduleKeyDeletion) {
                 key, pending_window_days
             } by schedule_key_deletion::handle(proposal);
             /// CancelKeyDeletion.
-            1 CancelKeyDeletion(KeyName) by cancel_key_deletion::handle();
+            1 Keeps CancelKeyDeletion(KeyName) by cancel_key_deletion::handle();
             /// CreateAlias.
-            1 CreateAlias(SetAlias) by create_alias::handle(proposal);
+            1 Keeps CreateAlias(SetAlias) by create_alias::handle(proposal);
             /// UpdateAlias.
-            1 UpdateAlias(SetAlias) by update_alias::handle(proposal);
+            1 Edits UpdateAlias(SetAlias) by update_alias::handle(proposal);
             /// DeleteAlias.
-            1 DeleteAlias(DeleteAlias) { account, alias } by delete_alias::handle();
+            1 Removes DeleteAlias(DeleteAlias) { account, alias } by delete_alias::handle();
             /// TagResource.
-            1 TagResource(TagResource) { key, tags } by tag_resource::handle();
+            1 Edits TagResource(TagResource) { key, tags } by tag_resource::handle();
             /// UntagResource.
-            1 UntagResource(UntagResource) { key, tag_keys } by untag_resource::handle();
+            1 Removes UntagResource(UntagResource) { key, tag_keys } by untag_resource::handle();
             /// EnableKeyRotation.
-            1 EnableKeyRotation(EnableKeyRotation) { key, period_days } by enable_key_rotation::handle();
+            1 Keeps EnableKeyRotation(EnableKeyRotation) { key, period_days } by enable_key_rotation::handle();
             /// DisableKeyRotation.
-            1 DisableKeyRotation(KeyName) by disable_key_rotation::handle();
+            1 Assists DisableKeyRotation(KeyName) by disable_key_rotation::handle();
             /// RotateKeyOnDemand.
-            1 RotateKeyOnDemand(RotateKey) by rotate_key_on_demand::handle(proposal);
+            1 Keeps RotateKeyOnDemand(RotateKey) by rotate_key_on_demand::handle(proposal);
             /// Rotates a key whose rotation period has ended, to material that the leader generated.
-            1 RotateKeyAutomatically(RotateKey) by rotate_key_automatically::handle(proposal);
+            1 Keeps RotateKeyAutomatically(RotateKey) by rotate_key_automatically::handle(proposal);
             /// ReplicateKey, on the primary.
-            1 ReplicateKey(Box<ReplicateKey>) {
+            1 Keeps ReplicateKey(Box<ReplicateKey>) {
                 key, region, incarnation, description, policy, tags
             } by replicate_key::handle(proposal);
             /// UpdatePrimaryRegion, on the primary.
-            1 UpdatePrimaryRegion(UpdatePrimaryRegion) {
+            1 Keeps UpdatePrimaryRegion(UpdatePrimaryRegion) {
                 key, target, proof
             } by update_primary_region::handle(proposal);
             /// Applies a shipment about a key from another region.
-            1 AcceptShipment(Box<Shipment<WrappedMaterial>>) by accept_shipment::handle(proposal);
+            1 Edits AcceptShipment(Box<Shipment<WrappedMaterial>>) by accept_shipment::handle(proposal);
             /// Records a peer's receipt for a shipment about a key.
-            1 NoteReceipt(Box<Receipt>) by record_receipt::handle(proposal);
+            1 Assists NoteReceipt(Box<Receipt>) by record_receipt::handle(proposal);
             /// Pins a peer region's identity, or updates the pinned identity.
-            1 PairRegion(Box<PeerRegion>) by pair_region::handle(proposal);
+            1 Keeps PairRegion(Box<PeerRegion>) by pair_region::handle(proposal);
             /// Removes a peer that holds no copy of any key in this region.
-            1 UnpairRegion(RegionName) in RegionRef by unpair_region::handle(proposal);
+            1 Removes UnpairRegion(RegionName) in RegionRef by unpair_region::handle(proposal);
             /// Queues every record for a peer again, for example to resynchronize it after a restore.
-            1 MarkAllDirty(RegionName) in RegionRef by mark_all_dirty::handle(proposal);
+            1 Keeps MarkAllDirty(RegionName) in RegionRef by mark_all_dirty::handle(proposal);
             /// Adds an HPKE key pair, to which peers encrypt secrets for this region from now on.
-            1 AddHpkeKey(Box<HpkeKeyRow>) by add_hpke_key::handle(proposal);
+            1 Keeps AddHpkeKey(Box<HpkeKeyRow>) by add_hpke_key::handle(proposal);
             /// Records a peer's new HPKE key, which its pinned signing key has signed.
-            1 RenewPeerHpkeKey(Box<RenewPeerHpkeKey>) {
+            1 Keeps RenewPeerHpkeKey(Box<RenewPeerHpkeKey>) {
                 peer, incarnation, hpke_key, hpke_public, hpke_valid_until
             } by renew_peer_hpke_key::handle();
             /// Stores the key pair that GetParametersForImport generated.
-            1 PutImportParameters(Box<ImportParameters>) by put_import_parameters::handle();
+            1 Keeps PutImportParameters(Box<ImportParameters>) by put_import_parameters::handle();
             /// ImportKeyMaterial.
-            1 ImportKeyMaterial(Box<ImportKeyMaterial>) {
+            1 Keeps ImportKeyMaterial(Box<ImportKeyMaterial>) {
                 key, token, request_sha256, import_type, matched, material, commitment, expires, description
             } by import_key_material::handle();
             /// DeleteImportedKeyMaterial.
-            1 DeleteImportedKeyMaterial(DeleteImportedKeyMaterial) {
+            1 Removes DeleteImportedKeyMaterial(DeleteImportedKeyMaterial) {
                 key, material_id
             } by delete_imported_key_material::handle();
             /// RotateKeyOnDemand of an imported key.
-            1 RotateToImportedMaterial(KeyName) by rotate_to_imported_material::handle(proposal);
+            1 Keeps RotateToImportedMaterial(KeyName) by rotate_to_imported_material::handle(proposal);
             /// Records when keys were last used.
-            1 NoteKeyUsage(NoteKeyUsage) { usages } by record_key_usage::handle();
+            1 Keeps NoteKeyUsage(NoteKeyUsage) { usages } by record_key_usage::handle();
             /// Creates an account.
-            1 CreateAccount(CreateAccount) { id, name } by create_account::handle(proposal);
+            1 Keeps CreateAccount(CreateAccount) { id, name } by create_account::handle(proposal);
             /// Enables or disables an account.
-            1 SetAccountStatus(SetAccountStatus) { id, enabled } by set_account_status::handle();
+            1 Edits SetAccountStatus(SetAccountStatus) { id, enabled } by set_account_status::handle();
             /// Deletes an account.
-            1 DeleteAccount(AccountId) by delete_account::handle();
+            1 Removes DeleteAccount(AccountId) by delete_account::handle();
             /// Creates an access key.
-            1 CreateAccessKey(Box<CreateAccessKey>) { id, principal, secret, user } by create_access_key::handle(proposal);
+            1 Keeps CreateAccessKey(Box<CreateAccessKey>) {
+                id, principal, secret, user
+            } by create_access_key::handle(proposal);
             /// Enables or disables an access key.
-            1 SetAccessKeyStatus(SetAccessKeyStatus) { id, enabled } by set_access_key_status::handle();
+            1 Edits SetAccessKeyStatus(SetAccessKeyStatus) { id, enabled } by set_access_key_status::handle();
             /// Deletes an access key.
-            1 DeleteAccessKey(AccessKeyId) by delete_access_key::handle();
+            1 Removes DeleteAccessKey(AccessKeyId) by delete_access_key::handle();
             /// Applies a shipment about an identity from another region.
-            1 AcceptIdentity(Box<IdentityShipment<WrappedMaterial>>) by accept_identity::handle();
+            1 Edits AcceptIdentity(Box<IdentityShipment<WrappedMaterial>>) by accept_identity::handle();
             /// Records a peer's receipt for a shipment about an identity.
-            1 NoteIdentityReceipt(Box<IdentityReceipt>) by record_identity_receipt::handle();
+            1 Assists NoteIdentityReceipt(Box<IdentityReceipt>) by record_identity_receipt::handle();
             /// Promises a proposer to reject lower ballots (Paxos phase 1).
-            2 PledgeBallot(PledgeBallot) by ballots::promise();
+            2 Assists PledgeBallot(PledgeBallot) by ballots::promise();
             /// Votes for a proposed resolution (Paxos phase 2).
-            2 VoteForMotion(Box<VoteForMotion>) by ballots::vote();
+            2 Assists VoteForMotion(Box<VoteForMotion>) by ballots::vote();
             /// Stores a resolution that the council has decided.
-            2 AdoptResolution(Box<Resolution>) by adopt_resolution::handle();
+            2 Edits AdoptResolution(Box<Resolution>) by adopt_resolution::handle();
             /// Starts or advances the failover of keys that the loss of a region affects.
-            3 SettleLoss(SettleLoss) { keys } by settle_loss::handle(proposal);
+            3 Keeps SettleLoss(SettleLoss) { keys } by settle_loss::handle(proposal);
             /// Takes over identities whose home region was lost.
-            3 TakeHomes(TakeHomes) { resolution, identities } by take_homes::handle();
+            3 Keeps TakeHomes(TakeHomes) { resolution, identities } by take_homes::handle();
             /// Records that a lost region has returned.
-            3 NoteReturn(RegionName) in RegionRef by record_return::handle();
+            3 Keeps NoteReturn(RegionName) in RegionRef by record_return::handle();
             /// Lets rotations proceed without the replicas in an unreachable region.
-            4 ExcludeReplicas(ExcludeReplicas) { region, keys } by exclude_replicas::handle(proposal);
+            4 Assists ExcludeReplicas(ExcludeReplicas) { region, keys } by exclude_replicas::handle(proposal);
             /// Reapplies or discards changes that a failover rolled back.
-            4 SettleAside(SettleAside) by settle_rolled_back::handle(proposal);
+            4 Edits SettleAside(SettleAside) by settle_rolled_back::handle(proposal);
             /// Resolves a split brain by adopting the other side's resolutions.
-            4 JoinCouncil(Box<JoinCouncil>) { resolutions } by join_council::handle();
+            4 Edits JoinCouncil(Box<JoinCouncil>) { resolutions } by join_council::handle();
             /// Re-creates replicas that were permanently lost with their region.
-            5 RemakeReplicas(RemakeReplicas) { region, keys, incarnation, as_primary } by remake_replicas::handle();
+            5 Keeps RemakeReplicas(RemakeReplicas) {
+                region, keys, incarnation, as_primary
+            } by remake_replicas::handle();
             /// Lifts the fence after a restored region has caught up, or when operators force it.
-            6 LiftFence(LiftFence) { alone } by lift_fence::handle();
+            6 Keeps LiftFence(LiftFence) { alone } by lift_fence::handle();
             /// Records that a peer has seen a newer state of this region, which indicates a rollback.
-            6 NoteDoubt(RegionName) in RegionRef by record_rollback::handle();
+            6 Assists NoteDoubt(RegionName) in RegionRef by record_rollback::handle();
             /// Creates, updates or deletes an IAM resource.
-            7 PutIamResource(Box<IamResource>) by put_iam_resource::handle();
+            7 Edits PutIamResource(Box<IamResource>) by put_iam_resource::handle();
             /// CreateGrant.
-            7 CreateGrant(Box<Grant>) by create_grant::handle();
+            7 Keeps CreateGrant(Box<Grant>) by create_grant::handle();
             /// RetireGrant and RevokeGrant.
-            7 EndGrant(EndGrant) { key, id } by end_grant::handle();
+            7 Removes EndGrant(EndGrant) { key, id } by end_grant::handle();
             /// Permanently removes replicas that will never return.
-            7 AbandonReplicas(AbandonReplicas) { region, keys } by abandon_replicas::handle(proposal);
+            7 Removes AbandonReplicas(AbandonReplicas) { region, keys } by abandon_replicas::handle(proposal);
             /// Stores the signing keys that a node fetched from an OIDC provider.
-            7 PutProviderKeys(Box<ProviderKeys>) by put_provider_keys::handle();
+            7 Edits PutProviderKeys(Box<ProviderKeys>) by put_provider_keys::handle();
             /// Adds an identity to this region's deny list.
-            7 BlockIdentity(Box<Block>) by block_identity::block();
+            7 Removes BlockIdentity(Box<Block>) by block_identity::block();
             /// Removes an identity from this region's deny list.
-            7 UnblockIdentity(IdentityId) by block_identity::unblock();
+            7 Assists UnblockIdentity(IdentityId) by block_identity::unblock();
             /// Creates a service key and its alias.
-            8 CreateServiceKey(Box<CreateServiceKey>) { key, alias } by create_service_key::handle(proposal);
+            8 Keeps CreateServiceKey(Box<CreateServiceKey>) { key, alias } by create_service_key::handle(proposal);
             /// Links or unlinks this region's copy of a multi-Region key.
-            8 LinkKey(LinkKey) { key, links } by link_key::handle();
+            8 Edits LinkKey(LinkKey) { key, links } by link_key::handle();
             /// Lets the owner cancel the deletion of a key that was deleted and then restored from a backup.
-            10 ReprieveKey(KeyName) by cancel_key_deletion::reprieve();
+            10 Keeps ReprieveKey(KeyName) by cancel_key_deletion::reprieve();
             /// Records when access keys and roles were last used.
-            11 RecordLastUses(RecordLastUses) { uses } by record_last_uses::handle();
+            11 Keeps RecordLastUses(RecordLastUses) { uses } by record_last_uses::handle();
             /// A peer region updates the copy of its blocks that this region stores.
-            11 UpdatePeerBlocks(UpdatePeerBlocks) { region, store, discard } by update_peer_blocks::handle();
+            11 Edits UpdatePeerBlocks(UpdatePeerBlocks) { region, store, discard } by update_peer_blocks::handle();
             /// A peer region has returned blocks that were in force here before a restore.
-            11 RestoreBlocks(RestoreBlocks) { blocks } by restore_blocks::handle();
+            11 Removes RestoreBlocks(RestoreBlocks) { blocks } by restore_blocks::handle();
             /// Advances a rotation of the wrapping key or the root key by one step.
-            11 ChangeKeyHierarchy(Box<HierarchyChange>) by key_hierarchy::change(proposal);
+            11 Edits ChangeKeyHierarchy(Box<HierarchyChange>) by key_hierarchy::change(proposal);
             /// Moves the secrets of some rows to the current wrapping key.
-            11 RewrapSecrets(RewrapSecrets) by key_hierarchy::rewrap();
+            11 Keeps RewrapSecrets(RewrapSecrets) by key_hierarchy::rewrap();
             /// Creates a proxy store.
-            11 CreateProxyStore(CreateProxyStore) {
+            11 Keeps CreateProxyStore(CreateProxyStore) {
                 name, account, path_prefix, aws_region
             } by proxy_stores::create(proposal);
             /// Deletes a proxy store.
-            11 DeleteProxyStore(DeleteProxyStore) { store } by proxy_stores::delete();
+            11 Removes DeleteProxyStore(DeleteProxyStore) { store } by proxy_stores::delete();
             /// Offers a key through a proxy store.
-            11 OfferKey(OfferKey) { store, offer } by proxy_stores::offer_key();
+            11 Edits OfferKey(OfferKey) { store, offer } by proxy_stores::offer_key();
             /// Ends the offer of a key.
-            11 WithdrawKey(WithdrawKey) { store, key_id } by proxy_stores::withdraw_key();
+            11 Removes WithdrawKey(WithdrawKey) { store, key_id } by proxy_stores::withdraw_key();
             /// Adds a credential to a proxy store.
-            11 AddProxyCredential(AddProxyCredential) { store, credential } by proxy_stores::add_credential();
+            11 Keeps AddProxyCredential(AddProxyCredential) { store, credential } by proxy_stores::add_credential();
             /// Removes a credential from a proxy store.
-            11 RemoveProxyCredential(RemoveProxyCredential) {
+            11 Removes RemoveProxyCredential(RemoveProxyCredential) {
                 store, access_key_id
             } by proxy_stores::remove_credential();
             /// CreateCustomKeyStore.
-            11 CreateKeyStore(Box<CreateKeyStore>) {
+            11 Keeps CreateKeyStore(Box<CreateKeyStore>) {
                 id, account, name, backend, secret
             } by create_key_store::handle(proposal);
             /// UpdateCustomKeyStore.
-            11 UpdateKeyStore(Box<UpdateKeyStore>) {
+            11 Edits UpdateKeyStore(Box<UpdateKeyStore>) {
                 id, revision, name, backend, secret
             } by update_key_store::handle(proposal);
             /// DeleteCustomKeyStore.
-            11 DeleteKeyStore(KeyStoreId) by delete_key_store::handle();
+            11 Removes DeleteKeyStore(KeyStoreId) by delete_key_store::handle();
             /// ConnectCustomKeyStore.
-            11 ConnectKeyStore(KeyStoreId) by connect_key_store::connect();
+            11 Keeps ConnectKeyStore(KeyStoreId) by connect_key_store::connect();
             /// DisconnectCustomKeyStore.
-            11 DisconnectKeyStore(KeyStoreId) by connect_key_store::disconnect();
+            11 Removes DisconnectKeyStore(KeyStoreId) by connect_key_store::disconnect();
             /// Records a step of the attempt to connect a custom key store.
-            11 ReportKeyStoreConnection(ReportKeyStoreConnection) {
+            11 Assists ReportKeyStoreConnection(ReportKeyStoreConnection) {
                 id, revision, event
             } by connect_key_store::report();
             /// Records that an HSM rejected the password of a custom key store.
-            11 RecordRejectedPassword(RecordRejectedPassword) {
+            11 Assists RecordRejectedPassword(RecordRejectedPassword) {
                 id, secret_revision, member, code
             } by connect_key_store::record_rejection();
             /// CreateKey in a custom key store.
-            11 CreateKeyInStore(Box<CreateKeyInStore>) {
+            11 Keeps CreateKeyInStore(Box<CreateKeyInStore>) {
                 key, store, store_revision
             } by create_key_in_store::handle(proposal);
             /// Adds to the encryption counts of HSM keys.
-            11 CountEncryptions(CountEncryptions) { counts } by count_encryptions::handle();
+            11 Assists CountEncryptions(CountEncryptions) { counts } by count_encryptions::handle();
             /// Stores a newer list of the endpoints of this region's members, or of a peer's.
-            11 PutEndpoints(Box<PublishedEndpoints>) by put_endpoints::handle();
+            11 Assists PutEndpoints(Box<PublishedEndpoints>) by put_endpoints::handle();
             /// Advances the covered index, which releases the key material that waited for it.
-            12 RecordBackupProgress(RecordBackupProgress) {
+            12 Assists RecordBackupProgress(RecordBackupProgress) {
                 covered_index, covered_at
             } by backup::record_progress();
             /// Sets whether new key material waits for the backup store.
-            12 RequireBackup(RequireBackup) { required } by backup::require();
+            12 Assists RequireBackup(RequireBackup) { required } by backup::require();
             /// Creates a KMIP object, and requests its replicas.
-            12 CreateKmipObject(Box<CreateKmipObject>) {
+            12 Keeps CreateKmipObject(Box<CreateKmipObject>) {
                 name, object, incarnation, material
             } by kmip::create(proposal);
             /// Changes or destroys a KMIP object.
-            12 ChangeKmipObject(Box<ChangeKmipObject>) { key, revision, object } by kmip::change();
+            12 Edits ChangeKmipObject(Box<ChangeKmipObject>) { key, revision, object } by kmip::change();
             /// Requests another replica of a KMIP object.
-            12 ReplicateKmipObject(ReplicateKmipObject) { key, region, incarnation } by kmip::replicate();
+            12 Keeps ReplicateKmipObject(ReplicateKmipObject) { key, region, incarnation } by kmip::replicate();
             /// Undoes the destruction of a KMIP object during its waiting period.
-            12 RecoverKmipObject(KeyName) by kmip::recover(proposal);
+            12 Keeps RecoverKmipObject(KeyName) by kmip::recover(proposal);
             /// Records the identity of the backup store.
-            13 AdoptBackupStore(AdoptBackupStore) { store, settled_histories } by backup::adopt_store();
+            13 Assists AdoptBackupStore(AdoptBackupStore) { store, settled_histories } by backup::adopt_store();
             /// DisableKey of a linked key in a region with stand-in partners, or a partner's report of one.
-            13 DisableLinkedKey(DisableLinkedKey) { key, reported } by disable_key::handle_linked(proposal);
+            13 Removes DisableLinkedKey(DisableLinkedKey) { key, reported } by disable_key::handle_linked(proposal);
             /// Removes an identity from this region's deny list, and stops enforcing the peers' blocks of it.
-            13 LiftBlocks(IdentityId) by block_identity::lift();
+            13 Assists LiftBlocks(IdentityId) by block_identity::lift();
             /// Stores which other regions hold a peer's KMIP objects.
-            13 RecordKmipCoverage(Box<RecordKmipCoverage>) {
+            13 Assists RecordKmipCoverage(Box<RecordKmipCoverage>) {
                 region, incarnation, coverage, sent_at, has_shipped_all
             } by kmip_regions::record_coverage();
             /// Records that a region is about to name a KMIP object, or to create one with too few copies.
-            13 ReserveKmipChange(Box<ReserveKmipChange>) { region, incarnation, reservation } by kmip_regions::reserve();
+            13 Keeps ReserveKmipChange(Box<ReserveKmipChange>) {
+                region, incarnation, reservation
+            } by kmip_regions::reserve();
             /// Stores a certificate revocation list.
-            13 PutRevocationList(Box<PutRevocationList>) { list, replaces } by revocation_lists::put();
+            13 Removes PutRevocationList(Box<PutRevocationList>) { list, replaces } by revocation_lists::put();
             /// Sets the regions that get copies of an account's ordinary keys.
-            13 ProtectAccount(ProtectedAccount) by protection::protect_account();
+            13 Edits ProtectAccount(ProtectedAccount) by protection::protect_account();
             /// Converts, copies or releases a batch of such keys.
-            13 ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
+            13 Edits ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
             /// Updates the copies of a stand-in partner's aliases.
-            13 CopyPeerAliases(CopyPeerAliases) { aliases, removes } by copy_peer_aliases::handle();
+            13 Edits CopyPeerAliases(CopyPeerAliases) { aliases, removes } by copy_peer_aliases::handle();
             /// Adopts a key of a previous KMS.
-            13 AdoptKey(Box<AdoptKey>) {
+            13 Keeps AdoptKey(Box<AdoptKey>) {
                 key, aliases, enabled, rotation_period_days, replicas, is_replica
             } by adopt_key::handle(proposal);
             /// Records which callers have needed the previous KMS.
-            13 RecordReaders(RecordReaders) { keys } by adopt_key::record_readers();
+            13 Keeps RecordReaders(RecordReaders) { keys } by adopt_key::record_readers();
         }
     };
 }

@@ -20,8 +20,8 @@ const FENCE_LIFTED: &str = "a restored region lifted its fence";
 
 macro_rules! command_levels {
     ($(
-        $(#[$doc:meta])* $level:literal $name:ident($content:ty) $(in $message:ident)? $({ $($field:ident),+ })?
-            by $module:ident::$handler:ident($($given:ident)?);
+        $(#[$doc:meta])* $level:literal $access:ident $name:ident($content:ty) $(in $message:ident)?
+            $({ $($field:ident),+ })? by $module:ident::$handler:ident($($given:ident)?);
     )+) => {
         /// The name of every command, with the feature level that introduced it.
         const COMMANDS: &[(&str, u32)] = &[$((stringify!($name), $level)),+];
