@@ -14,6 +14,7 @@ pub mod endpoints;
 pub mod error;
 pub mod grant;
 pub mod guard;
+pub mod history;
 pub(crate) mod home_row;
 pub mod iam;
 pub mod identity;

@@ -6,6 +6,7 @@
 //! order the records, and a receipt names exactly what it acknowledges.
 
 pub(crate) mod addresses;
+pub(crate) mod edits;
 pub(crate) mod identities;
 pub(crate) mod keys;
 pub(crate) mod outbox;

@@ -2,8 +2,8 @@
 
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, ADOPTION_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL,
-    KMIP_DEVICES_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL, PEER_ALIASES_LEVEL,
-    PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
+    KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL,
+    PEER_ALIASES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
     REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL,
     WITNESS_LEVEL,
 };
@@ -114,6 +114,8 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
 /// The feature level that a row inside `RewrapSecrets` needs, or 0 if that command's own level is enough.
 fn level_of_row(row: &Row) -> u32 {
     match row {
+        Row::Key(key) if key.history().is_some() => KEPT_REVOCATIONS_LEVEL,
+        Row::IamResource(row) if row.history.is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::ProtectedAccount(_) => PROTECTION_LEVEL,
         Row::Key(key) if key.owner().is_some() => PROTECTION_LEVEL,
         Row::Aside(row) if row.settings.is_some() => PROTECTION_LEVEL,
@@ -152,6 +154,20 @@ fn has_devices<M>(record: &IdentityRecord<M>) -> bool {
     matches!(record, IdentityRecord::IamResource(row) if !row.kmip_devices.is_empty())
 }
 
+fn has_history(command: &Command) -> bool {
+    match command {
+        Command::PutIamResource(row) => row.history.is_some(),
+        Command::AcceptIdentity(shipment) if let IdentityRecord::IamResource(row) = &shipment.record => {
+            row.history.is_some()
+        }
+        Command::AcceptShipment(shipment) if let ShipmentBody::Record { record, .. } = &shipment.body => {
+            record.history.is_some()
+        }
+        Command::NoteReceipt(receipt) => receipt.returned.is_some(),
+        _ => false,
+    }
+}
+
 /// Whether the proposal refers to an IAM resource or comes from a session.
 fn has_iam_fields(proposal: &Proposal) -> bool {
     let is_iam = |id: &IdentityId| matches!(id, IdentityId::IamResource(_));
@@ -177,6 +193,7 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
     let any_reforms_council =
         |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.reforms_council());
     let content = match command {
+        _ if has_history(command) => KEPT_REVOCATIONS_LEVEL,
         Command::RewrapSecrets(rewrap) => rewrap
             .rows
             .iter()

@@ -193,6 +193,7 @@ impl Wire for IdentityReceipt {
         let has_key_fields = message.key.is_some()
             || message.stamp.is_some()
             || message.outcome.is_some()
+            || message.returned.is_some()
             || message.complete
             || !message.materials_held.is_empty();
         let identity = match message.identity {

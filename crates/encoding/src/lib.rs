@@ -123,7 +123,7 @@ pub fn encode_receipt(receipt: &AnyReceipt) -> Vec<u8> {
 
 /// Decodes a receipt.
 pub fn decode_receipt(bytes: &[u8]) -> Result<AnyReceipt, DecodeError> {
-    AnyReceipt::from_message(canonical_message_from(bytes, OUTCOME_BYTES_MAX)?, "receipt")
+    AnyReceipt::from_message(canonical_message_from(bytes, SHIPMENT_BYTES_MAX)?, "receipt")
 }
 
 /// Encodes a proposed resolution.

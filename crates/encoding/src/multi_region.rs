@@ -22,6 +22,7 @@ messages! {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic, rotation_period_days,
         rotation_next_date, on_demand_count, pending, replicas, handover, current_rotation_date, current_rotation_kind,
         primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip, is_adopted,
+        history,
     } renamed { takeovers => taken };
     Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner };
     SharedDisable => SharedDisable { region, at };
@@ -230,6 +231,7 @@ impl Wire for Receipt {
             outcome: self.outcome.to_field(),
             complete: self.complete,
             identity: None,
+            returned: self.returned.to_field(),
         }
     }
 
@@ -245,6 +247,7 @@ impl Wire for Receipt {
             materials_held: Field::from_field(message.materials_held, name)?,
             outcome: Field::from_field(message.outcome, "outcome of a receipt")?,
             complete: message.complete,
+            returned: Field::from_field(message.returned, name)?,
         })
     }
 }

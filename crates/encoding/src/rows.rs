@@ -65,7 +65,7 @@ messages! {
     Rotation => Rotation { automatic, period_days, next_date, on_demand_count, pending };
     MultiRegion => MultiRegion {
         role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs,
-        lost_home, lost_copies, unconfirmed, abandoned, link,
+        lost_home, lost_copies, unconfirmed, abandoned, link, history,
     } renamed { failover => succession, takeovers => taken, break_glass_digest => taken_alone };
     FailoverProgress => Succession {
         resolution, claims, abstains, yielded_by, behind, yielded_to, yielded_before,
@@ -92,7 +92,7 @@ messages! {
     IamResource => IamResourceRow {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
-        kmip_devices,
+        kmip_devices, history,
     };
     Provider => Provider { client_ids, thumbprints, key_set };
     ProviderKeys => ProviderKeysRow { id, key_set, fetched };

@@ -1,11 +1,58 @@
-//! The encoding of the settings of keys and IAM resources.
+//! The encoding of the settings of keys and IAM resources, and of their histories.
 
-use kms_domain::model::setting::Value;
+use std::sync::Arc;
+
+use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, Version};
+use kms_domain::model::setting::{Setting, Value};
 use kms_proto::internal::state::v1 as pb;
 use pb::setting_value::Value as Content;
 
 use super::DecodeError;
-use super::wire::{Wire, message_in_message};
+use super::wire::{Field, Wire, message_in_message, messages, numbers, scalar_in_message};
+
+messages! {
+    Edit => Edit { author, revision };
+    LastEdit => LastEdit { setting, edit, moves_alias };
+    Dispute => Dispute { setting, value, region, edit, kind };
+    History => History { base, known, last_edits, dropped, disputes };
+    Version => Version { settings, history };
+}
+
+numbers! {
+    DisputeKind { Waiting, Enforced, Replaced }
+}
+
+impl Wire for Arc<History> {
+    type Message = pb::History;
+    message_in_message!();
+
+    fn to_message(&self) -> pb::History {
+        History::to_message(self)
+    }
+
+    fn from_message(message: pb::History, name: &'static str) -> Result<Self, DecodeError> {
+        History::from_message(message, name).map(History::shared)
+    }
+}
+
+impl Wire for (Setting, Value) {
+    type Message = pb::SettingEntry;
+    message_in_message!();
+
+    fn to_message(&self) -> pb::SettingEntry {
+        pb::SettingEntry {
+            setting: self.0.to_field(),
+            value: self.1.to_field(),
+        }
+    }
+
+    fn from_message(message: pb::SettingEntry, name: &'static str) -> Result<Self, DecodeError> {
+        Ok((
+            Field::from_field(message.setting, name)?,
+            Field::from_field(message.value, name)?,
+        ))
+    }
+}
 
 impl Wire for Value {
     type Message = pb::SettingValue;

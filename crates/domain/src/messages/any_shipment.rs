@@ -3,7 +3,9 @@
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KMIP_DEVICES_LEVEL};
+use crate::feature_level::{
+    ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL,
+};
 use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
@@ -45,8 +47,12 @@ pub enum AnyReceipt {
 }
 
 impl<M> AnyShipment<M> {
-    /// The feature level that the receiver needs to decode this shipment.
+    /// The feature level that the receiver needs to decode this shipment, and to enforce its disputes.
     pub fn required_level(&self) -> u32 {
+        if self.has_disputes() {
+            return KEPT_REVOCATIONS_LEVEL;
+        }
+
         match self {
             Self::Key(shipment) => match &shipment.body {
                 ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
@@ -62,6 +68,21 @@ impl<M> AnyShipment<M> {
                 _ => 0,
             },
         }
+    }
+
+    fn has_disputes(&self) -> bool {
+        let history = match self {
+            Self::Key(shipment) if let ShipmentBody::Record { record, .. } = &shipment.body => {
+                &record.history
+            }
+            Self::Identity(shipment) if let IdentityRecord::IamResource(row) = &shipment.record => {
+                &row.history
+            }
+            _ => &None,
+        };
+        history
+            .as_ref()
+            .is_some_and(|history| !history.disputes.is_empty())
     }
 
     /// Whether a region at feature level `level` may receive this shipment. Below the IAM level, a region
@@ -101,6 +122,10 @@ impl<M> AnyShipment<M> {
             }
             Self::Identity(shipment) => match &mut shipment.record {
                 IdentityRecord::AccessKey(record) if level < IAM_LEVEL => record.user.take().is_some(),
+                IdentityRecord::IamResource(row) if level < KEPT_REVOCATIONS_LEVEL => {
+                    row.history = None;
+                    false
+                }
                 _ => false,
             },
         }
@@ -214,8 +239,7 @@ pub fn receive_record<R: Reseal>(
     shipment: &AnyShipment<R::Sealed>,
     reseal: &R,
 ) -> Result<Command, AnyOutcome> {
-    if peer.is_witness || !(state.shares_with(peer) || shipment.is_claim()) {
-        let reason = "a witness neither sends nor receives keys and identities".to_owned();
+    if let Some(reason) = reason_to_refuse(state, peer, shipment) {
         return Err(match shipment {
             AnyShipment::Key(_) => AnyOutcome::Key(AcceptOutcome::Refused { reason }),
             AnyShipment::Identity(_) => AnyOutcome::Identity(IdentityOutcome::Refused { reason }),
@@ -229,6 +253,18 @@ pub fn receive_record<R: Reseal>(
             .map(|shipment| Command::AcceptIdentity(Box::new(shipment)))
             .map_err(AnyOutcome::Identity),
     }
+}
+
+fn reason_to_refuse<M>(state: &State, peer: &PeerRegion, shipment: &AnyShipment<M>) -> Option<String> {
+    if peer.is_witness || !(state.shares_with(peer) || shipment.is_claim()) {
+        return Some("a witness neither sends nor receives keys and identities".to_owned());
+    }
+    if shipment.has_disputes() && !state.has_level(KEPT_REVOCATIONS_LEVEL) {
+        return Some(format!(
+            "a record with disputed settings needs feature level {KEPT_REVOCATIONS_LEVEL} here"
+        ));
+    }
+    None
 }
 
 /// Extracts the outcome from the reply to a shipment's command. `None` for any other reply.

@@ -2,6 +2,7 @@
 //! it again against the state at that point in the log.
 
 use crate::State;
+use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
 use crate::model::key::WrappedMaterial;
@@ -118,7 +119,13 @@ pub fn receive_identity<R: Reseal>(
             let secret = wrapped_secret(state, region, peer, record, reseal)?;
             IdentityRecord::AccessKey(record.with_secret(secret))
         }
-        IdentityRecord::IamResource(row) => IdentityRecord::IamResource(row.clone()),
+        IdentityRecord::IamResource(row) => {
+            let mut row = row.clone();
+            if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
+                row.history = None;
+            }
+            IdentityRecord::IamResource(row)
+        }
     };
     Ok(IdentityShipment {
         from: shipment.from.clone(),

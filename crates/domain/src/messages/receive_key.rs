@@ -3,6 +3,7 @@
 
 use crate::State;
 use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL};
+use crate::model::history::Version;
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
@@ -192,8 +193,25 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
             None => Vec::new(),
         },
         complete: copy.is_some_and(|copy| !copy.creating),
+        returned: returned_settings(state, shipment, &outcome),
         outcome,
     }
+}
+
+/// The settings of a copy that has followed the shipped record, and has kept edits that the record lacks.
+fn returned_settings<M>(
+    state: &State,
+    shipment: &Shipment<M>,
+    outcome: &AcceptOutcome,
+) -> Option<Box<Version>> {
+    let (ShipmentBody::Record { record, .. }, AcceptOutcome::Adopted { .. }) = (&shipment.body, outcome)
+    else {
+        return None;
+    };
+
+    let key = state.key(&shipment.key).filter(|key| key.shares_settings())?;
+    let is_ahead = key.history()?.is_ahead_of(record.history.as_ref()?);
+    is_ahead.then(|| Box::new(key.version()))
 }
 
 /// The longest suffix of `proofs` whose signatures verify under the keys of paired regions or former members.

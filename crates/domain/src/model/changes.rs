@@ -3,6 +3,7 @@
 
 use super::effect::Effect;
 use super::rows::{Row, RowKey};
+use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName, Material};
 use crate::vocabulary::MaterialId;
 use std::collections::BTreeMap;
@@ -61,6 +62,14 @@ impl Changes {
     pub(crate) fn keys_mut(&mut self) -> impl Iterator<Item = &mut Arc<Key>> {
         self.rows.values_mut().filter_map(|row| match row {
             Some(Row::Key(key)) => Some(key),
+            _ => None,
+        })
+    }
+
+    /// The IAM resources that will be written.
+    pub(crate) fn iam_resources_mut(&mut self) -> impl Iterator<Item = &mut Arc<IamResource>> {
+        self.rows.values_mut().filter_map(|row| match row {
+            Some(Row::IamResource(row)) => Some(row),
             _ => None,
         })
     }

@@ -8,11 +8,13 @@ pub use built_in_policies::{
     ADMINISTRATOR_ACCESS, BUILT_IN_POLICIES, BuiltInPolicy, MULTI_REGION_KEYS_SERVICE_ROLE_POLICY,
 };
 
+use super::history::History;
 use super::policy_text::PolicyText;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{AccountId, IamId, IamKind, RegionName, Timestamp};
 use kms_policy::SessionArn;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A user, group, role, managed policy or OIDC provider. The id determines the kind, and with it which fields
 /// are used. A deleted resource keeps an empty row, so that a delayed record cannot restore it.
@@ -64,6 +66,8 @@ pub struct IamResource {
     pub provider: Option<Provider>,
     /// The devices that act as a user. Only operators change them.
     pub kmip_devices: Vec<super::kmip::KmipDevice>,
+    /// The edits of the settings. `None` if the resource is deleted, or was written below feature level 14.
+    pub history: Option<Arc<History>>,
 }
 
 /// The settings that determine which of an OIDC provider's tokens are accepted.
@@ -142,6 +146,7 @@ impl IamResource {
             last_version: 0,
             provider: None,
             kmip_devices: Vec::new(),
+            history: None,
         }
     }
 

@@ -59,6 +59,16 @@ fn check_quotas(row: &IamResource) -> Result<(), KmsError> {
         over("BytesPerKeySet", provider.key_set.len(), KEY_SET_BYTES_MAX)?;
     }
 
+    if row
+        .history
+        .as_ref()
+        .is_some_and(|history| !history.is_within_limits())
+    {
+        return Err(KmsError::LimitExceeded(
+            "the resource has too many disputed settings; settle them with `kmsctl disaster review`".into(),
+        ));
+    }
+
     over("BytesPerResource", text_bytes(row), IAM_TEXT_BYTES_MAX)
 }
 

@@ -131,6 +131,7 @@ fn records() -> impl Strategy<Value = SharedRecord> {
                 linked: None,
                 abandoned: std::collections::BTreeMap::new(),
                 is_adopted: false,
+                history: None,
             }
         },
     )
@@ -267,6 +268,7 @@ fn receipts() -> impl Strategy<Value = Command> {
                 key,
                 stamp,
                 incarnation,
+                returned: None,
                 materials_held,
                 complete,
                 outcome,

@@ -251,6 +251,7 @@ impl Replica {
             key: self.key,
             stamp: None,
             incarnation: Incarnation([6; 16]),
+            returned: None,
             materials_held: Vec::new(),
             complete: false,
             outcome,

@@ -94,6 +94,7 @@ impl Home {
             key: self.key,
             stamp: Some(stamp.clone()),
             incarnation: Incarnation([incarnation; 16]),
+            returned: None,
             materials_held: self
                 .region
                 .state

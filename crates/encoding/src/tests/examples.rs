@@ -275,6 +275,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         linked: None,
         abandoned: BTreeMap::new(),
         is_adopted: false,
+        history: None,
     };
     let material = MaterialInRecord {
         material_id: material_id(),
@@ -306,6 +307,7 @@ fn receipt() -> Receipt {
         key: key(),
         stamp: Some(stamp()),
         incarnation: incarnation(),
+        returned: None,
         materials_held: vec![material_id(), MaterialId([0x23; 32])],
         complete: true,
         outcome: AcceptOutcome::HandoverDeclined {

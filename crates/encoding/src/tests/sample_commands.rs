@@ -89,10 +89,10 @@ sampled! {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
         rotation_period_days, rotation_next_date, on_demand_count, pending, replicas, handover,
         current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, takeovers, lost_home, lost_copies, linked, kmip,
-        abandoned, is_adopted,
+        abandoned, is_adopted, history,
     }
     SharedImport { pending, materials }
-    Receipt { from, key, stamp, incarnation, materials_held, outcome, complete }
+    Receipt { from, key, stamp, incarnation, materials_held, outcome, complete, returned }
 }
 
 impl<M: Sample> Sample for MaterialInRecord<M> {

@@ -67,7 +67,7 @@ sampled! {
     Revisions { authz, tags, description, material }
     MultiRegion {
         role, epoch, shared_revision, epoch_promised, incarnation, replicas, creating, handover, proofs, failover,
-        takeovers, lost_home, break_glass_digest, lost_copies, unconfirmed, abandoned, link,
+        takeovers, lost_home, break_glass_digest, lost_copies, unconfirmed, abandoned, link, history,
     }
     FailoverProgress { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }
@@ -91,7 +91,7 @@ sampled! {
     IamResource {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
-        kmip_devices,
+        kmip_devices, history,
     }
     Provider { client_ids, thumbprints, key_set }
     ProviderKeys { id, key_set, fetched }

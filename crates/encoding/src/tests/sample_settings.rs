@@ -1,8 +1,37 @@
 //! Random settings of keys and IAM resources.
 
-use kms_domain::model::setting::{Setting, Value};
+use std::sync::Arc;
 
-use super::sample::{Sample, Source};
+use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, Version};
+use kms_domain::model::setting::{Setting, Settings, Value};
+
+use super::sample::{Sample, Source, sampled};
+
+sampled! {
+    Edit { author, revision }
+    LastEdit { setting, edit, moves_alias }
+    Dispute { setting, value, region, edit, kind }
+    History { base, known, last_edits, dropped, disputes }
+    Version { settings, history }
+}
+
+impl Sample for Arc<History> {
+    fn sample(source: &mut Source) -> Self {
+        Self::new(source.draw())
+    }
+}
+
+impl Sample for DisputeKind {
+    fn sample(source: &mut Source) -> Self {
+        source.one_of(&[Self::Waiting, Self::Enforced, Self::Replaced])
+    }
+}
+
+impl Sample for Settings {
+    fn sample(source: &mut Source) -> Self {
+        source.draw::<Vec<(Setting, Value)>>().into_iter().collect()
+    }
+}
 
 impl Sample for Setting {
     fn sample(source: &mut Source) -> Self {

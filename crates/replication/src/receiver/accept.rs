@@ -19,7 +19,7 @@ use crate::ReplicationError;
 use crate::driver::{Clock, outcome_name};
 use crate::frame::{Route, split_batch};
 use crate::key_ring::KeyRing;
-use crate::limits::REQUEST_SHIPMENTS_MAX;
+use crate::limits::{REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
 use crate::local_region::LocalRegion;
 use crate::peer_metrics::PeerMetrics;
 use crate::reseal::HpkeReseal;
@@ -80,10 +80,13 @@ impl Call {
             responses[position] = Some(response);
         }
         let empty_response = || pb::ShipmentResponse { outcome: None };
-        Ok(responses
+        let mut responses: Vec<_> = responses
             .into_iter()
             .map(|response| response.unwrap_or_else(empty_response))
-            .collect())
+            .collect();
+
+        defer_large_receipts(&mut responses);
+        Ok(responses)
     }
 
     /// Verifies, decodes and evaluates every shipment. One shipment's failure does not affect the others.
@@ -200,5 +203,37 @@ impl Call {
 
     fn proposal(&self, command: Command) -> Proposal {
         Proposal::internal((self.clock)(), command)
+    }
+}
+
+/// Replaces the receipts that do not fit into one response, so that the peer ships their records again.
+/// Receipts are large when they return key policies after a failover.
+fn defer_large_receipts(responses: &mut [pb::ShipmentResponse]) {
+    let mut free_bytes = RESPONSE_BYTES_MAX / 4 * 3;
+    for response in responses {
+        let Some(Outcome::Receipt(receipt)) = &response.outcome else {
+            continue;
+        };
+        match free_bytes.checked_sub(receipt.len()) {
+            Some(rest) => free_bytes = rest,
+            None => response.outcome = Some(Outcome::Failure("the response is full".to_owned())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn receipts_beyond_the_size_of_a_response_are_deferred() {
+        let mut responses =
+            [RESPONSE_BYTES_MAX / 2, RESPONSE_BYTES_MAX / 2, 100].map(|bytes| pb::ShipmentResponse {
+                outcome: Some(Outcome::Receipt(vec![0; bytes])),
+            });
+        defer_large_receipts(&mut responses);
+
+        let are_kept = responses.map(|response| matches!(response.outcome, Some(Outcome::Receipt(_))));
+        assert_eq!(are_kept, [true, false, true]);
     }
 }

@@ -3,10 +3,12 @@
 use super::link::Link;
 use super::proofs::{HandoverProof, RecordStamp};
 use super::replica::Replica;
+use crate::model::history::History;
 use crate::model::key::KeyName;
 use crate::model::recovery::{FailoverProgress, Takeover};
 use crate::vocabulary::{Epoch, Incarnation, RegionMap, RegionName, Timestamp, first_counter};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Role of this region's copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub struct MultiRegion {
     pub abandoned: BTreeMap<RegionName, Incarnation>,
     /// Set if an operator of this region has linked the copy.
     pub link: Option<Box<Link>>,
+    /// The edits of the settings of a linked key, a protected key or a KMIP object.
+    pub history: Option<Arc<History>>,
 }
 
 /// A planned move of the primary role that this region has started.
@@ -121,6 +125,7 @@ impl MultiRegion {
             break_glass_digest: None,
             lost_copies: BTreeSet::new(),
             link: None,
+            history: None,
             unconfirmed: false,
             abandoned: BTreeMap::new(),
         }

@@ -1,6 +1,7 @@
 //! Receipts: a region's responses to shipments.
 
 use super::proofs::RecordStamp;
+use crate::model::history::Version;
 use crate::model::identity::IdentityId;
 use crate::model::key::KeyName;
 use crate::vocabulary::{Incarnation, MaterialId, RegionName};
@@ -86,6 +87,8 @@ pub struct Receipt {
     pub complete: bool,
     /// What the receiver did with the shipment.
     pub outcome: AcceptOutcome,
+    /// The replica's settings, if they have edits that the acknowledged record lacks.
+    pub returned: Option<Box<Version>>,
 }
 
 /// What the receiver did with an identity's record.

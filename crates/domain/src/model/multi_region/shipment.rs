@@ -4,9 +4,10 @@ use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{
-    ABANDONMENT_LEVEL, ADOPTION_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL, PROTECTION_LEVEL,
-    ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
+    ABANDONMENT_LEVEL, ADOPTION_LEVEL, KEPT_REVOCATIONS_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL,
+    PROTECTION_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
 };
+use crate::model::history::History;
 use crate::model::key::{KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
 use crate::model::recovery::{Abandonment, Claim, Takeover};
@@ -14,6 +15,7 @@ use crate::vocabulary::{
     Epoch, Incarnation, KeyOrigin, KeySpec, KeyUsage, MaterialId, RegionName, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The state that a primary shares with its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +71,8 @@ pub struct SharedRecord {
     pub kmip: Option<Box<KmipObject>>,
     /// Whether the key was adopted from a previous KMS.
     pub is_adopted: bool,
+    /// The edits of the settings in `linked` or `kmip`.
+    pub history: Option<Arc<History>>,
 }
 
 impl SharedRecord {
@@ -78,6 +82,7 @@ impl SharedRecord {
     }
 
     /// The lowest feature level that can read every field that is set in this record, or 0 if any level can.
+    /// The history does not count, because an older region can do without it.
     pub fn feature_level(&self) -> u32 {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
@@ -120,6 +125,9 @@ impl SharedRecord {
         }
         if level < ABANDONMENT_LEVEL {
             self.abandoned.clear();
+        }
+        if level < KEPT_REVOCATIONS_LEVEL {
+            self.history = None;
         }
     }
 }

@@ -21,6 +21,7 @@ impl IamResource {
             versions: _,
             default_version: _,
             last_version: _,
+            history: _,
             path,
             name,
             description,

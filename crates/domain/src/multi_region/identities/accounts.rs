@@ -41,7 +41,7 @@ impl ReplicatedIdentity for Account {
         Self { status, ..self }
     }
 
-    fn without_secret(&self) -> Self {
+    fn comparable(&self) -> Self {
         self.clone()
     }
 
@@ -115,7 +115,7 @@ impl ReplicatedIdentity for AccessKey {
         }
     }
 
-    fn without_secret(&self) -> Self {
+    fn comparable(&self) -> Self {
         Self {
             secret: None,
             ..self.clone()

@@ -37,8 +37,9 @@ pub(crate) trait ReplicatedIdentity: HasHome + PartialEq + Sized {
     /// Merges two copies of an identity. The stricter status wins, so that a revoked permission stays
     /// revoked.
     fn with_stricter_status(self, other: &Self) -> Self;
-    /// Returns the row without its secret, which each region wraps differently, so that rows can be compared.
-    fn without_secret(&self) -> Self;
+    /// Returns the row without the parts that can differ between regions: its secret, which each wraps
+    /// differently, and its history, which older regions do not store.
+    fn comparable(&self) -> Self;
     /// Validates the fields, as if a local caller had supplied them.
     fn check(&self) -> Result<(), KmsError>;
     /// Refuses an identity that is new here if a limit is reached, or if its home is not its account's home.
@@ -66,7 +67,7 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
         return Err(refused(report_pending(offered.home())));
     }
 
-    check_revision(&held.without_secret(), offered)?;
+    check_revision(&held.comparable(), &offered.comparable())?;
     if is_lost && replaces(state, offered, held) {
         return Ok(());
     }

@@ -45,8 +45,11 @@ impl ReplicatedIdentity for IamResource {
         }
     }
 
-    fn without_secret(&self) -> Self {
-        self.clone()
+    fn comparable(&self) -> Self {
+        Self {
+            history: None,
+            ..self.clone()
+        }
     }
 
     fn check(&self) -> Result<(), KmsError> {

@@ -133,8 +133,12 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
         }
     }
 
-    let exceeds_limits =
-        record.takeovers.len() > TAKEOVERS_MAX || record.lost_copies.len() > REPLICAS_PER_KEY_MAX;
+    let exceeds_limits = record.takeovers.len() > TAKEOVERS_MAX
+        || record.lost_copies.len() > REPLICAS_PER_KEY_MAX
+        || record
+            .history
+            .as_ref()
+            .is_some_and(|history| !history.is_within_limits());
     let is_replica = |name: &RegionName| record.replicas.contains_key(name);
     if exceeds_limits || !record.excluded.iter().all(is_replica) {
         return Err(refused(

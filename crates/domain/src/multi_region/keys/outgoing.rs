@@ -54,6 +54,11 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         }),
         kmip: key.kmip_object().cloned().map(Box::new),
         is_adopted: state.adoption(&key.name).is_some(),
+        history: if key.shares_settings() {
+            key.history().cloned()
+        } else {
+            None
+        },
     })
 }
 

@@ -429,6 +429,7 @@ impl Scene {
             key: self.key,
             stamp: self.region.key(self.key).multi_region.map(|copy| copy.stamp()),
             incarnation,
+            returned: None,
             materials_held: vec![MATERIAL],
             complete: true,
             outcome,

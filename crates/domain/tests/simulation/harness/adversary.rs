@@ -306,6 +306,7 @@ impl World {
             key: key.name,
             stamp: Some(copy.stamp()),
             incarnation,
+            returned: None,
             materials_held,
             complete: true,
             outcome,

@@ -281,6 +281,7 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     let mut record = shared_record(state, key)?;
     record.excluded.clear();
     record.takeovers.clear();
+    record.history = None;
     // The owner of a protected key follows neither a partner's deletion, nor the date of one that a restore has restarted.
     if let Some(settings) = record
         .linked

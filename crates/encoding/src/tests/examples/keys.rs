@@ -175,6 +175,7 @@ pub(super) fn key_row() -> Key {
         takeovers: Vec::new(),
         lost_home: None,
         break_glass_digest: None,
+        history: None,
         lost_copies: BTreeSet::new(),
         link: None,
         abandoned: BTreeMap::new(),
