@@ -9,6 +9,7 @@ pub(crate) mod addresses;
 pub(crate) mod edits;
 pub(crate) mod identities;
 pub(crate) mod keys;
+pub(crate) mod merging;
 pub(crate) mod outbox;
 pub(crate) mod peer_crypto;
 

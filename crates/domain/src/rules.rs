@@ -10,5 +10,6 @@ pub(crate) mod kmip;
 pub(crate) mod materials;
 pub(crate) mod primary;
 pub(crate) mod region;
+pub(crate) mod restrictions;
 pub mod rotation;
 pub mod validation;

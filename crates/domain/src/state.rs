@@ -7,6 +7,7 @@ mod adoption;
 mod backup;
 pub(crate) mod copies;
 mod council;
+mod disputes;
 mod grant_index;
 mod homes;
 mod iam;

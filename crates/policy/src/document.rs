@@ -111,6 +111,11 @@ impl Document {
         self.principals.iter()
     }
 
+    /// Whether the document has a Deny statement, so that removing the document can allow more.
+    pub fn has_deny(&self) -> bool {
+        self.statements(Effect::Deny).next().is_some()
+    }
+
     /// The principals named in Allow statements.
     pub fn allowed_principals(&self) -> impl Iterator<Item = &PrincipalName> {
         self.allowed_principals.iter()

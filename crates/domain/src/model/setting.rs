@@ -75,6 +75,16 @@ pub fn differences<'a>(one: &'a Settings, other: &'a Settings) -> BTreeSet<&'a S
         .collect()
 }
 
+impl Setting {
+    /// The managed policy or group to which this setting refers if it has `value`.
+    pub fn reference(&self, value: Option<&Value>) -> Option<IamId> {
+        match (self, value?) {
+            (Self::AttachedPolicy(id) | Self::Group(id), _) | (_, Value::Reference(id)) => Some(*id),
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

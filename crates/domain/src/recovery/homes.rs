@@ -1,7 +1,7 @@
 //! Failover of identities. The successor region becomes the home of a lost region's identities, and the other
 //! regions report their copies to it so that no revoked permission returns.
 
-use crate::feature_level::READMISSION_LEVEL;
+use crate::feature_level::{KEPT_REVOCATIONS_LEVEL, READMISSION_LEVEL};
 use crate::model::council::Resolution;
 use crate::model::home_row::HasHome;
 use crate::model::iam::IamResource;
@@ -10,6 +10,7 @@ use crate::model::key::WrappedMaterial;
 use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipment};
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::identities::home_row::{ReplicatedIdentity, change_home_row, refused, replaces};
+use crate::multi_region::merging::iam::merge_reported_resource;
 use crate::multi_region::outbox::mark_dirty;
 use crate::rules::validation::{check_account_name, check_user};
 use crate::vocabulary::{AccountId, RegionName, Timestamp, first_counter};
@@ -250,6 +251,12 @@ pub(crate) fn accept_identity_report(
                 return refused("the secret of the access key is missing");
             }
             merge_report(state, changes, record.row(lost_home));
+        }
+        IdentityRecord::IamResource(row) if state.has_level(KEPT_REVOCATIONS_LEVEL) => {
+            let merged = merge_reported_resource(state, changes, &shipment.from, row.at_home(lost_home));
+            if let Err(error) = merged {
+                return refused(error.to_string());
+            }
         }
         IdentityRecord::IamResource(row) => merge_report(state, changes, row.at_home(lost_home)),
     }

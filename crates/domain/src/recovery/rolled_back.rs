@@ -132,8 +132,18 @@ fn add_shared_changes(
     record: &SharedRecord,
     known: Option<&Takeover>,
 ) {
-    let settings = Linked::of(held)
-        .filter(|own| own.protected.is_some() && !own.differences(record.linked.as_deref()).is_empty());
+    // If the record has a history, the policy, tags and aliases are merged and not rolled back.
+    let is_rolled_back = |own: &Linked| match record.linked.as_deref() {
+        Some(now) if record.history.is_some() => {
+            let unmerged = Linked {
+                protected: own.protected.clone(),
+                ..now.clone()
+            };
+            !unmerged.differences(Some(now)).is_empty()
+        }
+        now => !own.differences(now).is_empty(),
+    };
+    let settings = Linked::of(held).filter(|own| is_rolled_back(own));
     if settings.is_some() {
         rolled_back.settings = settings;
     }

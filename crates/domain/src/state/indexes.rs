@@ -1,5 +1,6 @@
 //! Indexes that are derived from the rows and updated on every write.
 
+use super::disputes::disputed_record;
 use super::grant_index::GrantIndex;
 use super::key_lists::KeyLists;
 use super::kmip::KmipIndex;
@@ -11,6 +12,7 @@ use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, AccountStatus, IdentityId};
 use crate::model::key::{Alias, DeletionDeadline, Key, KeyName, Material};
+use crate::model::multi_region::RecordId;
 use crate::model::policy_text::PolicyText;
 use crate::model::rows::{Answer, ImportParameters, Row};
 use crate::vocabulary::KeyStoreId;
@@ -33,6 +35,8 @@ pub(crate) struct Indexes {
     pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
     /// Multi-Region keys by the region and counter of their epoch, and of the epoch offered in a handover.
     pub(crate) keys_by_holder: OrdSet<(RegionName, u64, KeyName)>,
+    /// Keys and IAM resources with open disputes.
+    pub(crate) disputed: OrdSet<RecordId>,
     /// Copies that came from a backup and are not yet confirmed.
     pub(crate) unconfirmed: OrdSet<KeyName>,
     /// Linked copies with a disable that their primary has yet to show.
@@ -104,6 +108,7 @@ impl Indexes {
     }
 
     pub(crate) fn add_row(&mut self, row: &Row) {
+        self.disputed.extend(disputed_record(row));
         self.alias_checksums.toggle(row);
         for secret in row.wrapped() {
             *self
@@ -142,6 +147,9 @@ impl Indexes {
     }
 
     pub(crate) fn remove_row(&mut self, row: &Row) {
+        if let Some(record) = disputed_record(row) {
+            self.disputed.remove(&record);
+        }
         self.alias_checksums.toggle(row);
         for secret in row.wrapped() {
             decrement(&mut self.secrets_per_wrapping_key, &secret.wrapping_key);

@@ -31,6 +31,10 @@ pub(crate) trait ReplicatedIdentity: HasHome + PartialEq + Sized {
     fn is_recreation_of(&self, _held: &Self) -> bool {
         false
     }
+    /// Whether the histories show that this row has an edit that `offered` lacks.
+    fn has_edits_unknown_to(&self, _offered: &Self) -> bool {
+        false
+    }
     /// Returns the form in which to store a reported identity that the successor region does not know, and so
     /// cannot verify.
     fn without_permissions(self) -> Self;
@@ -99,10 +103,15 @@ pub(super) fn must_report_first<T: ReplicatedIdentity>(state: &State, offered: &
             .any(|peer| state.outbox_row(&peer.name, &id).is_some())
     };
     let may_know_less = held.home() != offered.home() || state.was_lost_at_reformation(held.home());
-    state.has_lost_home(held.home(), held.revision())
-        && may_know_less
-        && !replaces(state, offered, held)
-        && (is_due() || (held.is_deleted() && !offered.is_deleted()))
+    if !state.has_lost_home(held.home(), held.revision()) || replaces(state, offered, held) {
+        return false;
+    }
+
+    let may_report = may_know_less || state.was_restored(held.home());
+    if may_report && held.has_edits_unknown_to(offered) {
+        return true;
+    }
+    may_know_less && (is_due() || (held.is_deleted() && !offered.is_deleted()))
 }
 
 /// Refuses a record from any region other than the identity's home.

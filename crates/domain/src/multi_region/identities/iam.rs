@@ -25,13 +25,17 @@ impl ReplicatedIdentity for IamResource {
         self.account == held.account && self.creation_date == held.creation_date
     }
 
-    /// Needs no change: its permissions are usable only through an access key, and an unverified access key
-    /// is stored inactive.
+    fn has_edits_unknown_to(&self, offered: &Self) -> bool {
+        let known = offered.history.as_ref();
+        !self.deleted && known.is_some_and(|known| self.version().history.is_ahead_of(known))
+    }
+
+    /// Used only below feature level 14, like the next method. See [`crate::multi_region::merging`].
     fn without_permissions(self) -> Self {
         self
     }
 
-    /// Policies cannot be ordered by strictness. A deletion wins, and otherwise the most recent change does.
+    /// A deletion wins, and otherwise the most recent change does.
     fn with_stricter_status(self, other: &Self) -> Self {
         let is_newer = other.deleted || other.changed > self.changed;
         if is_newer && !self.deleted {

@@ -15,12 +15,14 @@ use crate::model::multi_region::{
     AcceptOutcome, MultiRegion, ReplicaCreation, Role, SharedRecord, Tombstone,
 };
 use crate::model::rows::{Row, RowKey};
+use crate::multi_region::merging::keys::with_own_edits;
 use crate::recovery::entry::on_record_followed;
 use crate::rules::keys::count_authz_change;
 use crate::rules::kmip::set_object;
 use crate::rules::validation::check_text_bytes;
 use crate::vocabulary::{Incarnation, KeyOrigin};
 use crate::{Changes, State};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -129,7 +131,11 @@ pub(super) fn follow(
     view: &RecordView<'_>,
     complete: bool,
 ) {
-    let record = view.record;
+    let held = state.key(&key.name);
+    let record = held.map_or(Cow::Borrowed(view.record), |held| {
+        with_own_edits(state, held, view.record)
+    });
+    let record = &*record;
     follow_rotation(key, record);
 
     if let Some(object) = &record.kmip {
@@ -141,6 +147,7 @@ pub(super) fn follow(
 
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record);
+    follow_history(state, key, record);
     let has_dropped_bytes = follow_import(state, changes, key, record);
 
     let Some(multi_region) = &mut key.multi_region else {
@@ -157,6 +164,21 @@ pub(super) fn follow(
     let must_report_again = on_record_followed(state, changes, key, view);
     if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
         report_imports(state, changes, key);
+    }
+}
+
+/// Copies the history of the settings that `key` has taken from the record.
+fn follow_history(state: &State, key: &mut Key, record: &SharedRecord) {
+    if !key.shares_settings() {
+        return;
+    }
+    key.set_history(record.history.clone());
+
+    if let Some(held) = state
+        .key(&key.name)
+        .filter(|held| held.disputes() != key.disputes())
+    {
+        key.revisions.authz = held.revisions.authz.saturating_add(1);
     }
 }
 

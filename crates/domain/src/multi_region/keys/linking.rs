@@ -87,8 +87,9 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     key.set_link(Some(touched_link(before, how, decides)));
 
     let linked = Linked::of(&key);
+    let is_unchanged = linked == Linked::of(held) && (linked.is_none() || key.disputes() == held.disputes());
     // The copy of a protected key cannot withdraw a pending disable.
-    if linked == Linked::of(held) && (held.owner().is_none() || key.enabled == held.enabled) {
+    if is_unchanged && (held.owner().is_none() || key.enabled == held.enabled) {
         if key != **held {
             changes.put(Row::Key(Arc::new(key)));
         }
@@ -244,7 +245,7 @@ pub(crate) fn with_own_arn(state: &State, name: &KeyName, policy: &str) -> Strin
 ///
 /// An alias is never taken from another key. When it moves between two linked keys, their records may arrive
 /// in either order, so the key that loses the alias passes it to a linked key that wants it.
-pub(super) fn follow_aliases(
+pub(crate) fn follow_aliases(
     state: &State,
     changes: &mut Changes,
     key: &KeyName,

@@ -15,9 +15,10 @@ use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, ReplicaPhase, Role};
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::rows::{Region, Row, RowKey};
+use crate::multi_region::merging::keys::merge_returned_settings;
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
-use crate::rules::keys::count_authz_change;
+use crate::rules::keys::{count_authz_change, key_after};
 use crate::vocabulary::RegionName;
 use crate::{Changes, Proposal, State};
 use std::sync::Arc;
@@ -35,7 +36,8 @@ named_rules! {
         /// The replica refused the current record. Retry after a back-off.
         Refused,
         /// The replica adopted a record. Record its materials and its acknowledgement, which may complete a
-        /// rotation or end an exclusion. Clear the outbox row if the replica is now current.
+        /// rotation or end an exclusion. Clear the outbox row if the replica is now current. Merge any
+        /// settings that it returns.
         Adopted(&'a RecordStamp),
         /// The replica holds a newer record. Record only its materials.
         Stale,
@@ -97,10 +99,26 @@ pub(crate) fn apply_record_receipt(
             push_back(state, &receipt.from, &key.name.into(), reason, changes);
         }
         ReceiptRule::Adopted(held) => {
-            record_holding(state, proposal, receipt, Some(held), is_current, key, changes)
+            record_holding(state, proposal, receipt, Some(held), is_current, key, changes);
+            merge_receipt(state, receipt, changes);
         }
         ReceiptRule::Stale => record_holding(state, proposal, receipt, None, is_current, key, changes),
         ReceiptRule::UnknownReplica | ReceiptRule::Ignored => {}
+    }
+}
+
+/// Merges the settings in a receipt. If that fails, the record stays in the outbox, where status reports it.
+fn merge_receipt(state: &State, receipt: &Receipt, changes: &mut Changes) {
+    let Some((returned, key)) = receipt
+        .returned
+        .as_deref()
+        .zip(key_after(state, changes, &receipt.key))
+    else {
+        return;
+    };
+    if merge_returned_settings(state, changes, &key, &receipt.from, returned).is_err() {
+        let reason = RetryReason::ReplicaNotCurrent.into();
+        push_back(state, &receipt.from, &key.name.into(), reason, changes);
     }
 }
 

@@ -1,0 +1,44 @@
+//! Finds the IAM settings that restrict a caller. Removing such a setting can add access.
+
+use crate::State;
+use crate::model::iam::BuiltInPolicy;
+use crate::model::policy_text::PolicyText;
+use crate::model::setting::{Setting, Value};
+use crate::vocabulary::{IamId, IamKind};
+use kms_policy::{Document, Kind};
+
+/// Whether the setting is a permissions boundary, or brings a Deny statement with it.
+pub(crate) fn restricts(state: &State, setting: &Setting, value: &Value) -> bool {
+    match (setting, value) {
+        (Setting::Boundary, _) => true,
+        (Setting::InlinePolicy(_), Value::Policy(text)) => denies(text),
+        (Setting::AttachedPolicy(id), _) => policy_denies(state, id),
+        (Setting::Group(id), _) => group_denies(state, id),
+        _ => false,
+    }
+}
+
+fn denies(text: &PolicyText) -> bool {
+    text.document(Kind::Identity).is_none_or(Document::has_deny)
+}
+
+fn policy_denies(state: &State, id: &IamId) -> bool {
+    if let Some(policy) = BuiltInPolicy::of(id) {
+        return denies(&policy.document.into());
+    }
+
+    let policy = state.iam_resource(id);
+    policy.is_some_and(|policy| !policy.disputes().is_empty() || policy.document().is_some_and(denies))
+}
+
+fn group_denies(state: &State, id: &IamId) -> bool {
+    let Some(group) = state.iam_resource(id).filter(|row| row.kind() == IamKind::Group) else {
+        return false;
+    };
+    !group.disputes().is_empty()
+        || group.inline_policies.values().any(denies)
+        || group
+            .attached_policies
+            .iter()
+            .any(|policy| policy_denies(state, policy))
+}
