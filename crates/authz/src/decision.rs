@@ -20,6 +20,8 @@ pub enum Reason {
     Policies(kms_policy::Reason),
     /// Denied: a policy that applies to the caller or the resource is missing or cannot be parsed.
     PolicyMissing,
+    /// Denied: a setting is disputed since a failover, and the returning region's value denies the request.
+    Disputed,
     /// Denied: the resource belongs to another account, which does not grant the caller access.
     OtherAccount,
     /// Denied: the caller's credentials are no longer valid. The access key is unknown, inactive or has

@@ -1,6 +1,7 @@
 //! Evaluates a request in three steps: checks that the caller is valid, handles administrators and operators,
 //! and then applies policies and grants.
 
+use crate::disputes::enforce_disputes;
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
 use crate::guests::is_allowed_for_guests;
@@ -22,7 +23,11 @@ use std::sync::LazyLock;
 /// Evaluates a request against one snapshot of the state. This never fails: a request that cannot be
 /// evaluated is denied.
 pub fn evaluate(state: &State, request: &Request<'_>) -> Decision {
-    evaluate_with(state, request, None)
+    let mut decision = evaluate_with(state, request, None);
+    if state.has_disputes() {
+        enforce_disputes(state, request, &mut decision);
+    }
+    decision
 }
 
 /// Whether the request would be allowed if its key had `key_policy`.
@@ -44,7 +49,7 @@ pub fn reads_condition_key(state: &State, caller: &Caller, key: &Key, condition_
 }
 
 /// Evaluates a request. If `key_policy` is given, it replaces the policy of the requested key.
-fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Document>) -> Decision {
+pub(crate) fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Document>) -> Decision {
     let caller = &request.context.caller;
     let mut depended_on = Guard::default();
     let identity = Identity::of(state, caller, &mut depended_on);

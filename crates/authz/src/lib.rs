@@ -24,6 +24,7 @@ mod authorized;
 mod case_insensitive;
 mod condition_keys;
 mod decision;
+mod disputes;
 mod evaluator;
 mod facts;
 mod grants;

@@ -32,6 +32,9 @@ fn describe(reason: &Reason) -> String {
         Reason::Policies(reason) => describe_policy_reason(reason),
         Reason::AdministersAccount => "the caller administers the account".into(),
         Reason::PolicyMissing => "refused: a policy is not here or cannot be read".into(),
+        Reason::Disputed => {
+            "refused: a setting is disputed since a failover, and its other value denies this".into()
+        }
         Reason::OtherAccount => "refused: the account that owns it does not let the caller in".into(),
         Reason::AccessKeyEnded => "refused: the access key has ended or changed".into(),
         Reason::UserSessionCallsIam => "refused: a user's session does not manage users".into(),

@@ -1,0 +1,86 @@
+//! Enforces disputed settings. After a failover, a key or an IAM resource can also have the values that a
+//! returning region gave it, and a request must then be allowed with those too.
+
+use crate::evaluator::evaluate_with;
+use crate::key_policy::find_iam_resource;
+use crate::{Decision, Reason, Request, Resource, Verdict};
+use kms_domain::State;
+use kms_domain::model::identity::IdentityId;
+use kms_domain::model::multi_region::RecordId;
+use kms_domain::vocabulary::Incarnation;
+use std::sync::Arc;
+
+/// Turns `decision` into a denial unless the request is also allowed as each returning region had the rows.
+pub(crate) fn enforce_disputes(state: &State, request: &Request<'_>, decision: &mut Decision) {
+    let mut evaluated: Vec<Incarnation> = Vec::new();
+    while decision.verdict == Verdict::Allow {
+        let records = disputed_records(state, request, decision);
+        let disputes = records.iter().flat_map(|record| state.disputes_of(*record));
+        let mut authors = disputes
+            .filter(|dispute| dispute.is_enforced())
+            .map(|dispute| dispute.edit.author);
+        let Some(author) = authors.find(|author| !evaluated.contains(author)) else {
+            return;
+        };
+        evaluated.push(author);
+
+        let returned = evaluate_as_returned(state, request, author, records);
+        decision.verdict = returned.verdict;
+        for (reason, other) in decision.reasons.iter_mut().zip(returned.reasons) {
+            if !other.allows() {
+                *reason = Reason::Disputed;
+            }
+        }
+        for row in returned.iam_rows {
+            if !decision.iam_rows.contains(&row) {
+                decision.iam_rows.push(row);
+            }
+        }
+    }
+}
+
+/// Evaluates the request with the values of one author. Those can lead to further rows, such as a group that
+/// it added, so this repeats until the evaluation reads no row with disputes.
+fn evaluate_as_returned(
+    state: &State,
+    request: &Request<'_>,
+    author: Incarnation,
+    mut records: Vec<RecordId>,
+) -> Decision {
+    let mut request = request.clone();
+    loop {
+        let view = state.with_returned_values(author, &records);
+        for resource in &mut request.resources {
+            if let Resource::Key(resolved) = resource
+                && let Some(key) = view.key(&resolved.key.name)
+            {
+                resolved.key = Arc::clone(key);
+            }
+        }
+
+        let decision = evaluate_with(&view, &request, None);
+        let further = disputed_records(&view, &request, &decision);
+        if further.is_empty() {
+            return decision;
+        }
+        records.extend(further);
+    }
+}
+
+/// The rows with disputes on which a decision depends.
+fn disputed_records(state: &State, request: &Request<'_>, decision: &Decision) -> Vec<RecordId> {
+    let iam = |id| RecordId::from(IdentityId::IamResource(id));
+    let targets = request.resources.iter().filter_map(|resource| match resource {
+        Resource::Key(resolved) => Some(resolved.key.name.into()),
+        Resource::Iam(_, arn) | Resource::Role(_, arn) => {
+            find_iam_resource(state, arn).map(|row| iam(row.id))
+        }
+        _ => None,
+    });
+
+    let read = decision.iam_rows.iter().map(|(id, _)| iam(*id));
+    targets
+        .chain(read)
+        .filter(|record| !state.disputes_of(*record).is_empty())
+        .collect()
+}
