@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, Version};
+use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, SettleDisputes, Version};
 use kms_domain::model::setting::{Setting, Value};
 use kms_proto::internal::state::v1 as pb;
 use pb::setting_value::Value as Content;
 
 use super::DecodeError;
+use super::identity_records::{record_from_messages, record_to_messages};
 use super::wire::{Field, Wire, message_in_message, messages, numbers, scalar_in_message};
 
 messages! {
@@ -78,6 +79,29 @@ impl Wire for Value {
             Some(Content::Reference(id)) => Self::Reference(Wire::from_message(id, name)?),
             Some(Content::Seconds(seconds)) => Self::Seconds(seconds),
             Some(Content::KmipState(object)) => Self::KmipState(Wire::from_message(object, name)?),
+        })
+    }
+}
+
+impl Wire for SettleDisputes {
+    type Message = pb::SettleDisputes;
+    message_in_message!();
+
+    fn to_message(&self) -> pb::SettleDisputes {
+        let (key, identity) = record_to_messages(&self.record);
+        pb::SettleDisputes {
+            key,
+            identity,
+            setting: self.setting.to_field(),
+            adopts: self.adopts,
+        }
+    }
+
+    fn from_message(message: pb::SettleDisputes, name: &'static str) -> Result<Self, DecodeError> {
+        Ok(Self {
+            record: record_from_messages(message.key, message.identity)?,
+            setting: Field::from_field(message.setting, name)?,
+            adopts: message.adopts,
         })
     }
 }

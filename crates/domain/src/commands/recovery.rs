@@ -8,6 +8,7 @@ pub(super) mod record_return;
 pub(super) mod record_rollback;
 pub(super) mod remake_replicas;
 pub(super) mod restore_blocks;
+pub(super) mod settle_disputes;
 pub(super) mod settle_loss;
 pub(super) mod settle_rolled_back;
 pub(super) mod take_homes;

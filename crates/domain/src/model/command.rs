@@ -23,6 +23,7 @@ pub use super::proxy_store::{
 };
 pub use super::revocation_lists::PutRevocationList;
 use super::rows::{HpkeKeyRow, ImportParameters, KeyUsageRow, PeerRegion, WrappingKeyRow};
+pub use crate::model::history::SettleDisputes;
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{HandoverProof, IdentityReceipt, IdentityShipment, Receipt, Shipment};

@@ -145,6 +145,8 @@ macro_rules! every_command {
             4 Assists ExcludeReplicas(ExcludeReplicas) { region, keys } by exclude_replicas::handle(proposal);
             /// Reapplies or discards changes that a failover rolled back.
             4 Edits SettleAside(SettleAside) by settle_rolled_back::handle(proposal);
+            /// Adopts or discards the values that a returning region had given to a row's settings.
+            14 Edits SettleDisputes(SettleDisputes) by settle_disputes::handle();
             /// Resolves a split brain by adopting the other side's resolutions.
             4 Edits JoinCouncil(Box<JoinCouncil>) { resolutions } by join_council::handle();
             /// Re-creates replicas that were permanently lost with their region.

@@ -7,6 +7,7 @@
 
 use super::iam::IamResource;
 use super::key::Key;
+use super::multi_region::RecordId;
 use super::setting::{Setting, Settings, Value};
 use crate::vocabulary::{Incarnation, RegionName, first_counter};
 use std::sync::{Arc, LazyLock};
@@ -90,6 +91,17 @@ pub struct Version {
     pub settings: Settings,
     /// The edits that led to them.
     pub history: History,
+}
+
+/// An operator's decision about the disputes of one row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SettleDisputes {
+    /// The key or IAM resource.
+    pub record: RecordId,
+    /// The setting, or `None` for all disputed settings of the row.
+    pub setting: Option<Setting>,
+    /// Whether the returned values replace the row's.
+    pub adopts: bool,
 }
 
 impl Edit {

@@ -196,7 +196,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 101;
+pub(super) const COMMAND_KINDS: usize = 102;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -250,6 +250,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::TakeHomes(_) => 46,
         Command::ExcludeReplicas(_) => 47,
         Command::SettleAside(_) => 48,
+        Command::SettleDisputes(_) => 101,
         Command::JoinCouncil(_) => 49,
         Command::RemakeReplicas(_) => 50,
         Command::LiftFence(_) => 51,
@@ -357,6 +358,7 @@ impl Sample for Command {
             46 => Self::TakeHomes(source.draw()),
             47 => Self::ExcludeReplicas(source.draw()),
             48 => Self::SettleAside(source.draw()),
+            101 => Self::SettleDisputes(source.draw()),
             49 => Self::JoinCouncil(source.draw()),
             50 => Self::RemakeReplicas(source.draw()),
             51 => Self::LiftFence(source.draw()),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, Version};
+use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, SettleDisputes, Version};
 use kms_domain::model::setting::{Setting, Settings, Value};
 
 use super::sample::{Sample, Source, sampled};
@@ -13,6 +13,7 @@ sampled! {
     Dispute { setting, value, region, edit, kind }
     History { base, known, last_edits, dropped, disputes }
     Version { settings, history }
+    SettleDisputes { record, setting, adopts }
 }
 
 impl Sample for Arc<History> {

@@ -3,7 +3,7 @@
 //! quotas.
 
 use crate::commands::Outcome;
-use crate::feature_level::IAM_HOME_LEVEL;
+use crate::feature_level::{IAM_HOME_LEVEL, KEPT_REVOCATIONS_LEVEL};
 use crate::limits::{
     GROUPS_PER_ACCOUNT_MAX, IAM_ROWS_MAX, POLICIES_PER_ACCOUNT_MAX, PROVIDERS_PER_ACCOUNT_MAX,
     ROLES_PER_ACCOUNT_MAX, USERS_PER_ACCOUNT_MAX,
@@ -12,15 +12,20 @@ use crate::model::iam::IamResource;
 use crate::model::identity::IdentityId;
 use crate::multi_region::identities::home_row::change_home_row;
 use crate::rules::iam::{check_resource, is_built_in, name_taken};
-use crate::rules::identities::{active_home_account, deciding_region};
+use crate::rules::identities::active_home_account;
+use crate::rules::region::current_region;
 use crate::vocabulary::{IamId, IamKind};
 use crate::{Changes, KmsError, Reply, State};
 
 /// Validates the row and stores it with the next revision.
 pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
-    let region = deciding_region(state)?;
     active_home_account(state, requested.account)?;
+    store(state, requested)
+}
 
+/// Like [`handle`], for a caller that has checked the account.
+pub(crate) fn store(state: &State, requested: &IamResource) -> Outcome {
+    let region = current_region(state)?;
     let held = state.iam_resource(&requested.id);
     let read = held.map_or(0, |held| held.revision);
     let is_changeable = held.is_none_or(|held| held.account == requested.account && !held.deleted);
@@ -85,12 +90,17 @@ fn check_unused(state: &State, requested: &IamResource) -> Result<(), KmsError> 
 }
 
 /// Checks that every referenced policy and group exists in the same account or is built in. An existing
-/// reference can dangle only if another region deleted its target.
+/// reference can dangle only if another region deleted its target, and must not prevent other changes.
 fn check_references(state: &State, requested: &IamResource) -> Result<(), KmsError> {
+    let is_existing = |id: &IamId| {
+        let held = state.iam_resource(&requested.id);
+        state.has_level(KEPT_REVOCATIONS_LEVEL)
+            && held.is_some_and(|held| held.references().any(|other| other == *id))
+    };
     let check = |id: &IamId, kind: IamKind| {
         let row = state.iam_resource(id);
         let exists = row.is_some_and(|row| !row.deleted && row.account == requested.account);
-        if id.kind() == kind && (exists || is_built_in(state, id)) {
+        if id.kind() == kind && (exists || is_built_in(state, id) || is_existing(id)) {
             Ok(())
         } else {
             Err(KmsError::NotFound(format!(

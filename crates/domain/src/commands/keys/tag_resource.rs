@@ -3,22 +3,24 @@
 use crate::commands::Outcome;
 use crate::model::command::TagResource;
 use crate::model::rows::Row;
+use crate::model::setting::Setting;
 use crate::rules::validation::{check_tags, check_text_bytes, tags_from_list};
 use crate::{Changes, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
 /// Adds tags, or replaces the values of existing ones.
 pub(crate) fn handle(state: &State, command: &TagResource) -> Outcome {
-    let key = UsableKey::check(state, &command.key, Operation::TagResource)?.key();
-    let mut tags = key.tags.clone();
-    tags.extend(tags_from_list(&command.tags)?);
-    check_tags(&tags)?;
-    if tags == key.tags {
+    let held = UsableKey::check(state, &command.key, Operation::TagResource)?.key();
+    let mut key = held.as_ref().clone();
+    for (tag, value) in tags_from_list(&command.tags)? {
+        key.close_disputes(&Setting::Tag(tag.clone()));
+        key.tags.insert(tag, value);
+    }
+    check_tags(&key.tags)?;
+    if key == **held {
         return Ok((Reply::Done, Changes::none()));
     }
 
-    let mut key = key.as_ref().clone();
-    key.tags = tags;
     key.revisions.tags = key.revisions.tags.saturating_add(1);
     // Policy conditions can depend on tags.
     key.raise_authz_revision();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kms_domain::model::command::{
     AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RemakeReplicas, SettleAside,
-    SettleLoss, TakeHomes, VoteForMotion,
+    SettleDisputes, SettleLoss, TakeHomes, VoteForMotion,
 };
 use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
 use kms_domain::model::identity::IdentityId;
@@ -292,6 +292,14 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
             Command::ExcludeReplicas(ExcludeReplicas {
                 region: region(),
                 keys: vec![key()],
+            }),
+        ),
+        (
+            "settle-disputes",
+            Command::SettleDisputes(SettleDisputes {
+                record: key().into(),
+                setting: "tag:team".parse().ok(),
+                adopts: true,
             }),
         ),
         (

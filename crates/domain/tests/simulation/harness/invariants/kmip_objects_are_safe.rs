@@ -79,6 +79,7 @@ const fn may_change_objects(command: &Command) -> bool {
             | Command::Pulse(_)
             | Command::SettleLoss(_)
             | Command::SettleAside(_)
+            | Command::SettleDisputes(_)
             | Command::UpdatePrimaryRegion(_)
             | Command::MarkAllDirty(_)
             | Command::PairRegion(_)
