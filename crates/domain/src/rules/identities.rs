@@ -1,9 +1,11 @@
 //! Checks that the identity commands share. A region may change only identities whose home region it is.
 
 use super::region::current_region;
+use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::home_row::HasHome;
 use crate::model::identity::{AccessKey, Account, AccountStatus, IdentityId};
 use crate::model::rows::Region;
+use crate::state::RegionStatus;
 use crate::vocabulary::{AccessKeyId, AccountId};
 use crate::{KmsError, State};
 use std::sync::Arc;
@@ -22,6 +24,20 @@ pub(crate) fn deciding_region(state: &State) -> Result<&Region, KmsError> {
         ));
     }
     Ok(region)
+}
+
+/// Whether this region is restored and still fenced, but may take access away from `row` because it was the
+/// row's home. The new home merges that change at the readmission. The state of a region that runs on old
+/// disks is never merged.
+pub(crate) fn may_revoke_while_fenced(state: &State, row: &dyn HasHome) -> bool {
+    let is_restored = matches!(
+        state.region_status(),
+        Some(
+            RegionStatus::AwaitingReadmission | RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder
+        )
+    );
+    let was_home = state.region().is_some_and(|region| region.name == *row.home());
+    is_restored && was_home && state.has_level(KEPT_REVOCATIONS_LEVEL)
 }
 
 /// Returns an account that this region may change, even if it is deleted.

@@ -1,9 +1,9 @@
 //! Finds the IAM settings that restrict a caller. Removing such a setting can add access.
 
 use crate::State;
-use crate::model::iam::BuiltInPolicy;
+use crate::model::iam::{BuiltInPolicy, IamResource};
 use crate::model::policy_text::PolicyText;
-use crate::model::setting::{Setting, Value};
+use crate::model::setting::{Setting, Value, differences};
 use crate::vocabulary::{IamId, IamKind};
 use kms_policy::{Document, Kind};
 
@@ -16,6 +16,21 @@ pub(crate) fn restricts(state: &State, setting: &Setting, value: &Value) -> bool
         (Setting::Group(id), _) => group_denies(state, id),
         _ => false,
     }
+}
+
+/// Whether `after` is `before` deleted, or without some settings that do not restrict.
+pub(crate) fn only_removes_access(state: &State, before: &IamResource, after: &IamResource) -> bool {
+    let old = before.settings();
+    let new = after.settings();
+    let is_removed_permission = |setting: &Setting| {
+        !new.contains_key(setting)
+            && old
+                .get(setting)
+                .is_some_and(|value| !restricts(state, setting, value))
+    };
+
+    let keeps_disputes = before.disputes() == after.disputes();
+    after.deleted || (keeps_disputes && differences(&old, &new).into_iter().all(is_removed_permission))
 }
 
 fn denies(text: &PolicyText) -> bool {

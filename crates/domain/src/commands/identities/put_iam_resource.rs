@@ -10,16 +10,23 @@ use crate::limits::{
 };
 use crate::model::iam::IamResource;
 use crate::model::identity::IdentityId;
-use crate::multi_region::identities::home_row::change_home_row;
+use crate::multi_region::identities::home_row::edit_home_row;
 use crate::rules::iam::{check_resource, is_built_in, name_taken};
-use crate::rules::identities::active_home_account;
+use crate::rules::identities::{active_home_account, may_revoke_while_fenced};
 use crate::rules::region::current_region;
+use crate::rules::restrictions::only_removes_access;
 use crate::vocabulary::{IamId, IamKind};
 use crate::{Changes, KmsError, Reply, State};
 
 /// Validates the row and stores it with the next revision.
 pub(crate) fn handle(state: &State, requested: &IamResource) -> Outcome {
-    active_home_account(state, requested.account)?;
+    let held = state.iam_resource(&requested.id);
+    let is_fenced_revocation = held.is_some_and(|held| {
+        may_revoke_while_fenced(state, &**held) && only_removes_access(state, held, requested)
+    });
+    if !is_fenced_revocation {
+        active_home_account(state, requested.account)?;
+    }
     store(state, requested)
 }
 
@@ -68,7 +75,7 @@ pub(crate) fn store(state: &State, requested: &IamResource) -> Outcome {
     };
 
     let mut changes = Changes::none();
-    change_home_row(state, &mut changes, row);
+    edit_home_row(state, &mut changes, row);
     Ok((Reply::Done, changes))
 }
 

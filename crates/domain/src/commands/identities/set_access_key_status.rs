@@ -3,13 +3,17 @@
 use crate::commands::Outcome;
 use crate::model::command::SetAccessKeyStatus;
 use crate::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
-use crate::multi_region::identities::home_row::change_home_row;
-use crate::rules::identities::home_access_key;
+use crate::multi_region::identities::home_row::edit_home_row;
+use crate::rules::identities::{home_access_key, may_revoke_while_fenced};
 use crate::{Changes, KmsError, Reply, State};
 
 /// Sets the status. Does nothing if the access key already has it.
 pub(crate) fn handle(state: &State, command: &SetAccessKeyStatus) -> Outcome {
-    let held = home_access_key(state, &command.id)?;
+    let held = match state.access_key(&command.id) {
+        Some(held) if !command.enabled && may_revoke_while_fenced(state, &**held) => held,
+        _ => home_access_key(state, &command.id)?,
+    };
+
     if held.status == AccessKeyStatus::Deleted {
         return Err(KmsError::IdentityNotFound(IdentityId::AccessKey(command.id)));
     }
@@ -25,7 +29,7 @@ pub(crate) fn handle(state: &State, command: &SetAccessKeyStatus) -> Outcome {
             revision: held.revision.saturating_add(1),
             ..AccessKey::clone(held)
         };
-        change_home_row(state, &mut changes, access_key);
+        edit_home_row(state, &mut changes, access_key);
     }
     Ok((Reply::Done, changes))
 }

@@ -3,13 +3,17 @@
 use crate::commands::Outcome;
 use crate::model::command::SetAccountStatus;
 use crate::model::identity::{Account, AccountStatus, IdentityId};
-use crate::multi_region::identities::home_row::change_home_row;
-use crate::rules::identities::home_account;
+use crate::multi_region::identities::home_row::edit_home_row;
+use crate::rules::identities::{home_account, may_revoke_while_fenced};
 use crate::{Changes, KmsError, Reply, State};
 
 /// Sets the status. Does nothing if the account already has it.
 pub(crate) fn handle(state: &State, command: &SetAccountStatus) -> Outcome {
-    let held = home_account(state, command.id)?;
+    let held = match state.account(command.id) {
+        Some(held) if !command.enabled && may_revoke_while_fenced(state, &**held) => held,
+        _ => home_account(state, command.id)?,
+    };
+
     if held.status == AccountStatus::Deleted {
         return Err(KmsError::IdentityNotFound(IdentityId::Account(command.id)));
     }
@@ -25,7 +29,7 @@ pub(crate) fn handle(state: &State, command: &SetAccountStatus) -> Outcome {
             revision: held.revision.saturating_add(1),
             ..Account::clone(held)
         };
-        change_home_row(state, &mut changes, account);
+        edit_home_row(state, &mut changes, account);
     }
     Ok((Reply::Done, changes))
 }

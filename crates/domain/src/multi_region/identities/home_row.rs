@@ -177,6 +177,22 @@ where
     }
 }
 
+/// Like [`change_home_row`], for a change that a fenced region may make too. Such a region must not take back
+/// an identity that has failed over, so it reports the change to the successor instead.
+pub(crate) fn edit_home_row<T: HasHome>(state: &State, changes: &mut Changes, row: T)
+where
+    Row: From<T>,
+{
+    if state.check_fence().is_ok() || !state.has_lost_home(row.home(), row.revision()) {
+        return change_home_row(state, changes, row);
+    }
+
+    if let Some(successor) = state.successor_of(&row).filter(|region| *region != row.home()) {
+        mark_dirty(state, changes, successor, row.id().into());
+    }
+    changes.put(row.into());
+}
+
 /// The form in which a region ships an identity.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ShipmentKind {
