@@ -247,7 +247,7 @@ impl World {
 }
 
 /// Accounts, access keys with their unwrapped secrets, and IAM rows.
-type Identities = (Vec<Account>, Vec<(AccessKey, Option<Vec<u8>>)>, Vec<Row>);
+type Identities = (Vec<Account>, Vec<(AccessKey, Option<Vec<u8>>)>, Vec<IamResource>);
 
 /// Returns `region`'s copies of the identities whose home region is `home`.
 fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
@@ -270,11 +270,18 @@ fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
         region
             .state
             .rows()
-            .filter(|row| is_iam_row_of(row, home))
+            .filter_map(|row| iam_row_of(row, home))
             .collect(),
     )
 }
 
-fn is_iam_row_of(row: &Row, home: &SimRegion) -> bool {
-    matches!(row, Row::IamResource(row) if row.home == home.name)
+/// Returns an IAM row of `home` without its history, which regions at older levels do not store.
+fn iam_row_of(row: Row, home: &SimRegion) -> Option<IamResource> {
+    let Row::IamResource(row) = row else {
+        return None;
+    };
+    (row.home == home.name).then(|| IamResource {
+        history: None,
+        ..IamResource::clone(&row)
+    })
 }

@@ -9,6 +9,7 @@ use crate::simulation::seeds;
 use kms_domain::model::command::{DeleteAlias, PutKeyPolicy, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{Linked, Role};
+use kms_domain::model::setting::Value;
 use kms_domain::state::Gap;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::{Command, KeyState, State};
@@ -53,7 +54,7 @@ fn fail_back(world: &mut World) {
     world.assert_converged();
 }
 
-fn restore(world: &mut World, here: usize, backup: &State) {
+pub(super) fn restore(world: &mut World, here: usize, backup: &State) {
     let others: Vec<usize> = (0..world.regions.len()).filter(|other| *other != here).collect();
     world.restore(here, backup);
     world.heal(NetworkQuality::RELIABLE);
@@ -120,16 +121,8 @@ fn failback_reapplies_a_disable_and_lists_a_policy() {
         fail_back(&mut world);
         assert_eq!(role(&world, 0, &key), Some(Role::Primary));
         assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
-        assert_eq!(
-            world.regions[0]
-                .state
-                .rolled_back_changes_of(&key)
-                .unwrap()
-                .settings
-                .unwrap()
-                .policy,
-            POLICY
-        );
+        let disputes = world.regions[0].state.disputes_of(key.into());
+        assert_eq!(disputes[0].value, Some(Value::Policy(POLICY.into())));
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::{AppliedEntry, Invariant};
 use kms_domain::Command;
+use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use kms_domain::model::rows::Row;
 use kms_domain::vocabulary::{RegionName, Timestamp};
@@ -102,7 +103,15 @@ fn record(row: &Row) -> Result<Option<Record>, String> {
             home: row.home.clone(),
             deleted: row.deleted,
             creation_date: None,
-            text: format!("{row:?}"),
+            // Regions at older levels store no history.
+            text: format!(
+                "{:?} {:?}",
+                IamResource {
+                    history: None,
+                    ..IamResource::clone(row)
+                },
+                row.disputes()
+            ),
         }),
         _ => None,
     })
