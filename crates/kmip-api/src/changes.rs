@@ -10,6 +10,7 @@ use kms_domain::{Command, KmsError};
 use kms_kmip::ttlv::Item;
 use kms_kmip::{Failure, NewObject, Reason, Scope};
 use kms_platform::errors::OperationError;
+use kms_proto::revocations::AccessEffect;
 use kms_service::change::AuthorizedChange;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -23,10 +24,7 @@ impl ClientRequest<'_> {
     }
 
     pub(crate) fn revokes(&self) -> bool {
-        matches!(
-            self.request.operation,
-            KmipOperation::Revoke | KmipOperation::Destroy
-        )
+        AccessEffect::of(self.request.operation.as_str()) == AccessEffect::Removes
     }
 
     pub(crate) async fn create(&self) -> Outcome {

@@ -1,6 +1,7 @@
 //! Rations the trail's reserve on a full disk, so that revocations and operators can still be recorded.
 
 use kms_authz::{Action, Caller};
+use kms_proto::revocations::AccessEffect;
 use kms_storage::Writable;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,21 +13,6 @@ pub(super) const RATIONED: &str =
 /// The most refused calls that one identity may record in the rationed reserve. Otherwise a caller without any
 /// permission could use it up.
 const REFUSALS_MAX: u32 = 16;
-
-const REMOVAL_PREFIXES: [&str; 12] = [
-    "Delete",
-    "Detach",
-    "Disable",
-    "Disconnect",
-    "Remove",
-    "Retire",
-    "Revoke",
-    "Untag",
-    "ScheduleKeyDeletion",
-    "UpdateAccessKey",
-    "KmipRevoke",
-    "KmipDestroy",
-];
 
 /// Counts each identity's refused calls. Every entry costs a record, so the reserve limits their number.
 #[derive(Default)]
@@ -68,14 +54,35 @@ fn identity_of(caller: &Caller) -> String {
     }
 }
 
-/// Returns the least space with which a change is admitted. Any change of a policy may revoke a permission.
+/// Returns the least space with which a change is admitted.
 fn space_needed(change: Action) -> Writable {
-    let name = change.name();
-    if REMOVAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        Writable::Removals
-    } else if name.contains("Policy") || name.contains("PermissionsBoundary") {
-        Writable::SmallRevocations
-    } else {
-        Writable::Revocations
+    match AccessEffect::of(change.name()) {
+        AccessEffect::Removes | AccessEffect::Switches | AccessEffect::Clears => Writable::Removals,
+        AccessEffect::Edits => Writable::SmallRevocations,
+        // A policy that denies access must be created before it can be attached.
+        AccessEffect::Keeps if change == Action::Iam("CreatePolicy") => Writable::SmallRevocations,
+        AccessEffect::Keeps => Writable::Revocations,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kms_domain::Operation;
+    use kms_domain::vocabulary::KmipOperation;
+
+    #[test]
+    fn removals_need_less_of_the_reserve_than_edits() {
+        for (change, expected) in [
+            (Action::Kmip(KmipOperation::Destroy), Writable::Removals),
+            (Action::Kms(Operation::DisableKeyRotation), Writable::Removals),
+            (Action::Iam("UpdateAccessKey"), Writable::Removals),
+            (Action::Iam("AddUserToGroup"), Writable::SmallRevocations),
+            (Action::Iam("CreatePolicy"), Writable::SmallRevocations),
+            (Action::Kms(Operation::PutKeyPolicy), Writable::SmallRevocations),
+            (Action::Kms(Operation::CreateKey), Writable::Revocations),
+        ] {
+            assert_eq!(space_needed(change), expected, "{change}");
+        }
     }
 }

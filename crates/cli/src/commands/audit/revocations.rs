@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kms_proto::admin::v1::{AuditEvent, AuditFilter, RegionStatusResponse, SearchAuditTrailRequest};
+use kms_proto::revocations::AccessEffect;
 use kms_text::count;
 use kms_trail::archive::{self, Checks, Restore, Stream, StreamReport};
 use kms_trail::{Event, INTENT, link_of};
@@ -24,40 +25,6 @@ const CLOCK_SKEW_MS: u64 = 60_000;
 
 /// The most revocations that are listed.
 const LISTED_MAX: usize = 10_000;
-
-/// Operations whose names begin like this remove access, or may do so by changing a policy or a tag.
-const REVOKING_PREFIXES: [&str; 10] = [
-    "Attach",
-    "Delete",
-    "Detach",
-    "Disconnect",
-    "Put",
-    "Remove",
-    "Retire",
-    "Revoke",
-    "Tag",
-    "Untag",
-];
-
-/// The other operations that do so.
-const REVOKING: [&str; 16] = [
-    "AddUserToGroup",
-    "BlockIdentity",
-    "DisableKey",
-    "EndSessions",
-    "ResetKeyPolicy",
-    "ScheduleKeyDeletion",
-    "SetDefaultPolicyVersion",
-    "UnpairRegion",
-    "UpdateAlias",
-    "UpdateAssumeRolePolicy",
-    "UpdateCustomKeyStore",
-    "UpdateGroup",
-    "UpdateOpenIDConnectProviderKeys",
-    "UpdateOpenIDConnectProviderThumbprint",
-    "UpdateUser",
-    "WithdrawKey",
-];
 
 /// Operations that reverse a revocation of the same subject, each with that revocation. CancelKeyDeletion is
 /// not one, because it leaves the key disabled.
@@ -114,14 +81,14 @@ struct Changes {
     removed: BTreeMap<u64, u64>,
 }
 
-/// Whether the operation revokes access. Calls that set a status do so only for one of its values.
+/// Whether the call may have revoked access: its operation can, and its parameters do not rule that out.
 fn is_revocation(name: &str, parameters: &Value) -> bool {
-    match name {
-        "SetAccountStatus" | "SetAccessKeyStatus" => parameters["enabled"] != true,
-        "UpdateAccessKey" => parameters["status"] != "Active",
-        "CreatePolicyVersion" => parameters["setAsDefault"] == true,
-        "RemoveNode" => false,
-        _ => REVOKING.contains(&name) || REVOKING_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
+    match (AccessEffect::of(name), name) {
+        (AccessEffect::Switches, _) => parameters["enabled"] != true && parameters["status"] != "Active",
+        (_, "CreatePolicyVersion") => parameters["setAsDefault"] == true,
+        (_, "OfferKey") => parameters["encrypt"] != true || parameters["decrypt"] != true,
+        (_, "ProtectAccount") => parameters["off"] == true,
+        (effect, _) => effect.can_revoke(),
     }
 }
 
@@ -473,6 +440,14 @@ mod tests {
             "BlockIdentity unknown null",
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn every_declared_revocation_is_listed() {
+        let call = json!({ "requestParameters": { "setAsDefault": true, "off": true } });
+        for name in kms_proto::revocations::revoking_operations() {
+            assert_eq!(listed(&[("id", name, call.clone())]), [format!("{name} ok null")]);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use kms_domain::model::command::{PutKeyPolicy, SetAccessKeyStatus, UpdateKeyDescription};
+use kms_domain::model::command::{PutKeyPolicy, SetAccessKeyStatus, TagResource, UpdateKeyDescription};
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::Row;
@@ -79,8 +79,11 @@ fn only_revocations_may_use_reserved_space() {
         key,
         description: String::new(),
     };
+    let tags = [("team".to_owned(), "red".to_owned())].into();
     let cases = [
         (Command::DisableKey(key), true),
+        (Command::DisableKeyRotation(key), true),
+        (Command::TagResource(TagResource { key, tags }), false),
         (Command::EnableKey(key), false),
         (Command::CancelKeyDeletion(key), false),
         (Command::UpdateKeyDescription(description), false),
