@@ -32,6 +32,10 @@ pub(crate) fn destination(state: &Arc<State>, call: &Call<IamOperation>) -> Opti
     if home == own || !call.action.is_change() {
         return None;
     }
+    // A fenced region revokes access to its former accounts itself, because it may not reach their new home.
+    if account.home == *own && call.action.passes_fence(state) {
+        return None;
+    }
     // The home would report such a session as invalid. This region's error tells the caller where to go.
     if let Caller::Session(session) = &call.context.caller
         && session.issuer == Issuer::ThisRegion

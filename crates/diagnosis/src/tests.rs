@@ -339,6 +339,24 @@ fn restored_region_gets_the_remaining_readmission_steps() {
 }
 
 #[test]
+fn fenced_region_offers_only_the_revocations_of_its_level() {
+    for (level, cause, is_offered) in [
+        (13, "NOT_READMITTED", false),
+        (14, "NOT_READMITTED", true),
+        (14, "ROLLED_BACK", false),
+    ] {
+        let mut world = World::healthy();
+        world.restore(US, cause);
+        for node in world.nodes(US) {
+            node.feature_level = level;
+        }
+
+        let text = format!("{:?}", diagnose(&world.0).problems);
+        assert_eq!(text.contains("delete access keys"), is_offered, "{text}");
+    }
+}
+
+#[test]
 fn rolled_back_region_is_never_told_to_unfence() {
     let mut world = World::healthy();
     world.restore(US, "ROLLED_BACK");

@@ -1,6 +1,7 @@
 //! The steps that IAM operations share: authorize the caller for a resource, compute its new row, and propose
 //! one command.
 
+use crate::fence::check_fenced_change;
 use crate::form::invalid_input;
 use crate::row_size::check_growth;
 use crate::tags::has_case_sensitive_tags;
@@ -245,6 +246,12 @@ impl Iam {
                         self.check_modifiable(current)?;
                     }
                     let row = decide(found.allowed.state(), found.row.as_deref())?;
+                    check_fenced_change(
+                        found.allowed.state(),
+                        self.call.action,
+                        found.row.as_deref(),
+                        &row,
+                    )?;
                     check_growth(found.row.as_deref(), &row)?;
                     Ok(AuthorizedChange::new(
                         &found.allowed,

@@ -18,6 +18,7 @@ mod caller_identity;
 mod credential_report;
 mod documents;
 mod editing;
+mod fence;
 mod form;
 mod groups;
 mod inline_policies;

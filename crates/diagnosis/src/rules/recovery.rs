@@ -133,19 +133,30 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     )
 }
 
+/// The feature level from which a fenced region accepts revocations of identities.
+const FENCED_REVOCATIONS_LEVEL: u32 = 14;
+
 fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let name = &region.name;
     let reason = region.best_node().and_then(|node| node.fenced_reason.as_deref());
-    let problem = |cause: &str| {
-        Problem::failing(ProblemKind::Fenced, region, format!("{name} is fenced: {cause}.")).effect(format!(
-            "Every cryptographic request to {name} fails with KeyUnavailableException. You can still \
-             disable keys and revoke access there."
-        ))
-    };
     let cause = region
         .health
         .as_ref()
         .and_then(|health| health.fence_cause.as_deref());
+
+    let level = region.best_node().map_or(0, |node| node.feature_level);
+    let identities = if level >= FENCED_REVOCATIONS_LEVEL && cause != Some("ROLLED_BACK") {
+        " In accounts whose home it was, you can also delete access keys and remove permissions."
+    } else {
+        ""
+    };
+
+    let problem = |cause: &str| {
+        Problem::failing(ProblemKind::Fenced, region, format!("{name} is fenced: {cause}.")).effect(format!(
+            "Every cryptographic request to {name} fails with KeyUnavailableException. You can still \
+             disable keys, revoke grants and block callers there.{identities}"
+        ))
+    };
     match cause {
         Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
             .advice("Stop its nodes and put the newest disks back. If those are gone, restore the region."),

@@ -1,7 +1,10 @@
 //! The requests that a fenced region rejects, and what it reports to operators.
 
+use super::revocations::may_list;
 use super::*;
 use kms_harness::attempts::{Attempt, REPRESENTATIVES, Subject, attempt};
+use kms_harness::aws_profiles::AwsCredentials;
+use kms_harness::calls::{iam, new_user};
 use kms_harness::crypto_calls::{create, external, key_of, refusal};
 use kms_harness::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::{DeleteImportedKeyMaterialRequest, GenerateRandomRequest};
@@ -16,6 +19,7 @@ async fn fenced_region_rejects_key_use_and_pauses_backups() -> anyhow::Result<()
         subjects.push(Subject::of(&mut kms, key).await?);
     }
     let imported = create(&mut kms, external(SYMMETRIC, ENCRYPT)).await?.key_id;
+    let callers = Callers::create(&cluster).await?;
     let (file, _) = back_up(&cluster, LOST, "fence.backup")?;
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let node = restore(&mut cluster, LOST, ["--from", &file]).await?;
@@ -65,6 +69,9 @@ async fn fenced_region_rejects_key_use_and_pauses_backups() -> anyhow::Result<()
             .map(drop),
     );
 
+    callers.revoke_while_fenced(&cluster)?;
+    callers.check_access(&cluster).await?;
+
     // An operator can disable a key again before the fence is lifted.
     let unfence = |more: &str| cluster.kmsctl(&["--context", LOST, "region", "unfence", more]);
     let output = unfence("--dry-run")?;
@@ -86,6 +93,113 @@ async fn fenced_region_rejects_key_use_and_pauses_backups() -> anyhow::Result<()
     assert!(!output.contains("no paired region"), "{output}");
     until("a backup", SETTLED, || async { Ok(folder.read_dir().map(drop)?) }).await?;
     assert_eq!(describe(&mut kms, &key_id).await?.key_state, "Disabled");
+    callers.check_access(&cluster).await?;
     cluster.passed();
     Ok(())
+}
+
+/// Runs an IAM call, with `ALLOW`, `DENY` and `POLICY` expanded.
+fn iam_call(cluster: &Cluster, line: &str) -> anyhow::Result<Value> {
+    let allow =
+        r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"kms:ListKeys","Resource":"*"}}"#;
+    let deny = r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"kms:Sign","Resource":"*"}}"#;
+    let line = line
+        .replace("ALLOW", allow)
+        .replace("DENY", deny)
+        .replace("POLICY", &format!("arn:aws:iam::{ACCOUNT}:policy/limit"));
+    iam(cluster, LOST, &line.split_whitespace().collect::<Vec<_>>())
+}
+
+/// Users who may list keys in the backup, named after what the fenced region does to them.
+struct Callers {
+    kept: AwsCredentials,
+    deleted: AwsCredentials,
+    deactivated: AwsCredentials,
+    deleted_by_operator: AwsCredentials,
+    without_policy: AwsCredentials,
+}
+
+impl Callers {
+    async fn create(cluster: &Cluster) -> anyhow::Result<Self> {
+        cluster.create_administrator(ACCOUNT).await?;
+        let user = |name: &str| {
+            let credentials = new_user(cluster, LOST, name)?;
+            iam_call(
+                cluster,
+                &format!("PutUserPolicy UserName={name} PolicyName=list PolicyDocument=ALLOW"),
+            )?;
+            anyhow::Ok(credentials)
+        };
+        let callers = Self {
+            kept: user("kept")?,
+            deleted: user("deleted")?,
+            deactivated: user("deactivated")?,
+            deleted_by_operator: user("deleted-by-operator")?,
+            without_policy: user("without-policy")?,
+        };
+
+        for restriction in [
+            "CreatePolicy PolicyName=limit PolicyDocument=DENY",
+            "CreateGroup GroupName=limited",
+            "AttachGroupPolicy GroupName=limited PolicyArn=POLICY",
+            "CreateUser UserName=limited PermissionsBoundary=POLICY",
+            "AddUserToGroup UserName=limited GroupName=limited",
+            "PutUserPolicy UserName=limited PolicyName=limit PolicyDocument=DENY",
+            "TagUser UserName=limited Tags.member.1.Key=team Tags.member.1.Value=red",
+        ] {
+            iam_call(cluster, restriction)?;
+        }
+        Ok(callers)
+    }
+
+    fn revoke_while_fenced(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        let deleted = &self.deleted.access_key_id;
+        let deactivated = &self.deactivated.access_key_id;
+        let update = format!("UpdateAccessKey UserName=deactivated AccessKeyId={deactivated}");
+        iam_call(
+            cluster,
+            &format!("DeleteAccessKey UserName=deleted AccessKeyId={deleted}"),
+        )?;
+        iam_call(cluster, &format!("{update} Status=Inactive"))?;
+        iam_call(
+            cluster,
+            "DeleteUserPolicy UserName=without-policy PolicyName=list",
+        )?;
+
+        let leaked = &self.deleted_by_operator.access_key_id;
+        json(cluster, LOST, &["access-keys", "delete", leaked, "--yes"])?;
+
+        for addition in [
+            "CreateUser UserName=new",
+            "CreateAccessKey UserName=kept",
+            &format!("{update} Status=Active"),
+            "PutUserPolicy UserName=without-policy PolicyName=list PolicyDocument=ALLOW",
+            "DeleteUserPermissionsBoundary UserName=limited",
+            "DeleteUserPolicy UserName=limited PolicyName=limit",
+            "DetachGroupPolicy GroupName=limited PolicyArn=POLICY",
+            "RemoveUserFromGroup UserName=limited GroupName=limited",
+            "UntagUser UserName=limited TagKeys.member.1=team",
+        ] {
+            let outcome = format!("{:?}", iam_call(cluster, addition));
+            assert!(outcome.contains("is fenced"), "{addition}: {outcome}");
+        }
+        Ok(())
+    }
+
+    async fn check_access(&self, cluster: &TestCluster) -> anyhow::Result<()> {
+        assert!(may_list(cluster, LOST, &self.kept).await?);
+        for revoked in [
+            &self.deleted,
+            &self.deactivated,
+            &self.deleted_by_operator,
+            &self.without_policy,
+        ] {
+            assert!(
+                !may_list(cluster, LOST, revoked).await?,
+                "{}",
+                revoked.access_key_id
+            );
+        }
+        Ok(())
+    }
 }
