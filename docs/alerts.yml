@@ -39,6 +39,13 @@ groups:
         annotations:
           summary: "A seal of node {{ $labels.instance }} of {{ $labels.region }} does not open, so the node may not start again."
           runbook: "Do not restart the node. Repair or replace the seal: docs/runbooks/sealed-node.md."
+      - alert: KmsSealReinstated
+        expr: kms_seals_reinstated > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "A restore has left a seal on node {{ $labels.instance }} of {{ $labels.region }} that was removed, or may have been."
+          runbook: "Remove the seal again, or keep it: docs/operations/seals.md."
       - alert: KmsNoRecoverySeal
         expr: kms_seals_self_contained == 0 and kms_seals > 0 and kms_sealed == 0
         for: 1h

@@ -10,7 +10,7 @@ use kms_domain::vocabulary::KeyArn;
 use kms_keyring::seal::manager::{conflict, refusal, secret};
 use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
-use kms_seal::{Passphrase, Quorum, Seal, SealError, SealName, Secret};
+use kms_seal::{Action, Passphrase, Quorum, Seal, SealError, SealName, Secret};
 use kms_tasks::backup::is_standalone;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -109,13 +109,30 @@ impl AdminCall {
             (None, None) => self.add_configured_seal(&name, existing.as_ref()).await?,
             (None, Some(_)) => return Err(invalid("a seal from the configuration has no secret to submit")),
         }
+
+        let seal = self.find_seal(&name).await?;
+        if (existing.is_none() || request.keep)
+            && let Some(seal) = seal.clone()
+        {
+            let recording = self.seals.change(move |store| {
+                store.record_change(Action::Added, &seal)?;
+                store.clear_reinstatement(&seal.name)
+            });
+            recording.await?;
+            // Until a retry succeeds, a restore at worst treats the seal as still removed.
+            self.upload_seal_changes().await;
+        }
+
         Ok(v1::AddSealResponse {
             added: existing.is_none(),
-            seal: self
-                .find_seal(&name)
-                .await?
-                .map(|seal| self.seals.status_of(&seal)),
+            seal: seal.map(|seal| self.seals.status_of(&seal)),
         })
+    }
+
+    /// Records the node's changes of seals in its backup store, if it has one. Returns why that failed.
+    async fn upload_seal_changes(&self) -> Option<String> {
+        let uploaded = self.backups.as_ref()?.upload_seal_changes().await;
+        uploaded.err().map(|error| error.to_string())
     }
 
     async fn add_configured_seal(
@@ -204,31 +221,34 @@ impl AdminCall {
             .await?
             .into_iter()
             .partition(|seal| seal.name == name);
-        let Some(seal) = named.into_iter().next() else {
-            if !request.dry_run {
-                self.seals.forget_file(&name);
+        let seal = named.into_iter().next();
+        if seal.is_some() {
+            self.check_another_seal_opens(&name, others.clone()).await?;
+            if !request.compromised {
+                Box::pin(self.await_backup_that_opens_without(&name, others)).await?;
             }
-            return Ok(v1::RemoveSealResponse { removed: false });
-        };
-
-        self.check_another_seal_opens(&name, others.clone()).await?;
-        if !request.compromised {
-            Box::pin(self.await_backup_that_opens_without(&name, others)).await?;
+        }
+        if request.dry_run {
+            return Ok(v1::RemoveSealResponse::default());
         }
 
-        if !request.dry_run {
-            let removing = self
-                .seals
-                .change(move |store| match store.remove(&seal.name, seal.root_key) {
-                    // Another node that shares the root key file has just deleted it.
-                    Err(SealError::NoSuchSeal(_)) => Ok(()),
-                    removed => removed,
-                });
+        let removed = seal.is_some();
+        if let Some(seal) = seal {
+            let removing = self.seals.change(move |store| {
+                store.record_change(Action::Removed, &seal)?;
+                match store.remove(&seal.name, seal.root_key) {
+                    // Another node that shares the root key file may just have deleted it.
+                    Ok(()) | Err(SealError::NoSuchSeal(_)) => store.clear_reinstatement(&seal.name),
+                    failed => failed,
+                }
+            });
             removing.await?;
-            self.seals.forget_file(&name);
         }
+        self.seals.forget_file(&name);
+
         Ok(v1::RemoveSealResponse {
-            removed: !request.dry_run,
+            removed,
+            unrecorded_reason: self.upload_seal_changes().await,
         })
     }
 

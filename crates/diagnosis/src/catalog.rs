@@ -133,6 +133,8 @@ catalog! {
         "kms_audit_files_damaged_total", "KmsAuditFilesDamaged", "operations/audit";
     /// A seal of a running node does not open.
     SealFailing = "seal_failing", "kms_seals_failing", "KmsSealFailing", "runbooks/sealed-node";
+    /// A restore has left a seal on a node although it was removed, or may have been.
+    SealReinstated = "seal_reinstated", "kms_seals_reinstated", "KmsSealReinstated", "operations/seals";
     /// Every seal of a node depends on an HSM or a KMS.
     NoRecoverySeal = "no_recovery_seal", "kms_seals_self_contained", "KmsNoRecoverySeal", "operations/seals";
     /// A seal has never opened on a node.

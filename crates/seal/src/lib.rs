@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod change;
 mod config;
 mod error;
 mod files;
@@ -20,6 +21,7 @@ mod seal;
 mod seals;
 mod share;
 
+pub use change::{Action, SealChange};
 pub use config::{Pkcs11Settings, SealConfig, Settings};
 pub use error::{Result, SealError};
 pub use kms_crypto::wrap::{RootKey, RootKeyId};

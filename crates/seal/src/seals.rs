@@ -5,6 +5,7 @@
 
 mod create;
 mod open;
+mod removals;
 
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,7 @@ mod rehearsal;
 mod replay;
 mod restore;
 mod schedule;
+mod seal_changes;
 mod sharing;
 mod store;
 mod survivor;

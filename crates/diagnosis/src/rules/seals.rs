@@ -14,6 +14,7 @@ type Rule = fn(&Topology<'_>, &Region<'_>) -> Option<Problem>;
 const RULES: &[Rule] = &[
     node_sealed,
     seal_failing,
+    seal_reinstated,
     no_recovery_seal,
     seal_untested,
     seals_differ,
@@ -136,6 +137,37 @@ fn seal_failing(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem>
     Some(problem.run(
         "try the seals again",
         [topology.command(region, &["seal", "test"])],
+    ))
+}
+
+fn seal_reinstated(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let reports = unsealed(region);
+    let reinstated = grouped(reports.iter().flat_map(|(id, _, seals)| {
+        seals
+            .iter()
+            .filter_map(|seal| Some(((seal.name.as_str(), seal.reinstated.as_deref()?), *id)))
+    }))?;
+
+    let sentences = reinstated.iter().map(|((name, reason), ids)| {
+        format!(
+            "A restore has left seal {name} on {} of {}: {reason}.",
+            nodes(ids),
+            region.name
+        )
+    });
+    let problem = Problem::failing(
+        ProblemKind::SealReinstated,
+        region,
+        sentences.collect::<Vec<_>>().join(" "),
+    )
+    .effect("Callers are not affected, but the seal opens the node's disk and its new backups.")
+    .advice(
+        "Add or test another seal, and then run `kmsctl seal remove NAME`. If you still want the seal, run \
+             `kmsctl seal add NAME --keep` instead.",
+    );
+    Some(problem.run(
+        "see each node's seals",
+        [topology.command(region, &["seal", "status"])],
     ))
 }
 

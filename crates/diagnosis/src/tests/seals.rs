@@ -39,3 +39,25 @@ fn advice_without_any_seal_is_to_check_the_disks() {
     assert!(problem.advice.contains("data disks are mounted"), "{problem:?}");
     assert!(problem.commands.is_empty(), "{problem:?}");
 }
+
+#[test]
+fn reinstated_seal_fails_the_status() {
+    let mut world = World::healthy();
+    for node in world.nodes(US) {
+        node.seals = Some(NodeSeals {
+            root_key_id: Some("key".to_owned()),
+            seals: vec![SealStatus {
+                name: "old".to_owned(),
+                root_key_id: "key".to_owned(),
+                tested: true,
+                self_contained: true,
+                reinstated: Some("it had been removed".to_owned()),
+                ..SealStatus::default()
+            }],
+            ..NodeSeals::default()
+        });
+    }
+
+    let report = world.expect(&[(Kind::SealReinstated, Failing, US)]);
+    assert!(report.problems[0].summary.contains("seal old"));
+}

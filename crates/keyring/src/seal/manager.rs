@@ -55,6 +55,8 @@ struct State {
     /// The file seals that have been listed and not removed. A missing file is a fault only for these, because
     /// the settings of a removed seal may remain in the configuration.
     expected_files: BTreeSet<SealName>,
+    /// The seals that a restore has reinstated, with the reason.
+    reinstated: BTreeMap<SealName, &'static str>,
     attempts: BTreeMap<(RootKeyId, SealName), Attempts>,
     unsealing: Unsealing,
 }
@@ -110,6 +112,17 @@ impl SealManager {
         let store = self.store.clone();
         let (listed, (files, unusable_files)) = blocking(move || (store.list(), store.file_seals())).await?;
 
+        let store = self.store.clone();
+        let present = listed.as_ref().unwrap_or(&files).clone();
+        let reinstated = blocking(move || {
+            let mark_of = |seal: Seal| store.reinstatement(&seal.name).map(|reason| (seal.name, reason));
+            present
+                .into_iter()
+                .filter_map(mark_of)
+                .collect::<BTreeMap<_, _>>()
+        })
+        .await?;
+
         self.update(|state| {
             state
                 .expected_files
@@ -126,6 +139,7 @@ impl SealManager {
 
             state.problem = listed.as_ref().err().map(ToString::to_string);
             state.unusable_files = unusable_files;
+            state.reinstated = reinstated;
             state.seals = Some(seals);
         });
 

@@ -1,5 +1,8 @@
 use super::*;
-use crate::{Passphrase, Quorum, Share, ShareError, decode_seals, encode_seals, system_rng};
+use crate::change::is_removed;
+use crate::{
+    Action, Passphrase, Quorum, SealChange, Share, ShareError, decode_seals, encode_seals, system_rng,
+};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -262,4 +265,117 @@ async fn seals_and_shares_of_format_1_still_open() {
         let (_, root) = seals.open_with_among(&stored, &secret, None).await.unwrap();
         assert!(stored.iter().all(|seal| seal.holds(&root)));
     }
+}
+
+fn removal_of(seal: &Seal) -> SealChange {
+    SealChange::new(Action::Removed, seal, seal.created_at_ms + 10)
+}
+
+#[tokio::test]
+async fn restore_installs_a_removed_seal_only_if_no_other_opens() {
+    for has_file in [true, false] {
+        let folder = tempfile::tempdir().unwrap();
+        let seals = node(folder.path(), FILE_SEAL, false);
+        let root = root();
+        if has_file {
+            add_file(&seals, &root).await.unwrap();
+        }
+        let secret = add_shares(&seals, "old", &root);
+        add_shares(&seals, "not-presented", &root);
+        let (old, _) = seals.open_with(&secret, None).await.unwrap();
+
+        let carried = seals.stored().unwrap();
+        seals
+            .restore(carried, &root, &[removal_of(&old)], true)
+            .await
+            .unwrap();
+
+        let is_installed = seals.list().unwrap().iter().any(|seal| seal.name == old.name);
+        assert_eq!(is_installed, !has_file);
+        assert_eq!(seals.reinstatement(&old.name).is_some(), !has_file);
+        assert_eq!(seals.reinstatement(&name("not-presented")), None);
+    }
+}
+
+#[tokio::test]
+async fn restore_marks_removed_files_and_unverified_seals() {
+    let folder = tempfile::tempdir().unwrap();
+    let seals = node(folder.path(), FILE_SEAL, false);
+    let root = root();
+    add_file(&seals, &root).await.unwrap();
+    let file = seals.list().unwrap().remove(0);
+    let (shares, _) = seals
+        .create_shares(name("recovery"), &root, Quorum::default())
+        .unwrap();
+
+    seals
+        .restore(vec![shares], &root, &[removal_of(&file)], false)
+        .await
+        .unwrap();
+    assert_eq!(seals.list().unwrap().len(), 2);
+    assert!(
+        seals
+            .reinstatement(&file.name)
+            .unwrap()
+            .contains("its file again")
+    );
+    assert!(
+        seals
+            .reinstatement(&name("recovery"))
+            .unwrap()
+            .contains("could not be read")
+    );
+
+    fs::write(folder.path().join("data/seal/file.reinstated"), [0xff]).unwrap();
+    assert!(seals.reinstatement(&file.name).is_some());
+    seals.clear_reinstatement(&file.name).unwrap();
+    assert_eq!(seals.reinstatement(&file.name), None);
+}
+
+#[test]
+fn removal_follows_the_shares_and_spares_their_successor() {
+    let folder = tempfile::tempdir().unwrap();
+    let seals = node(folder.path(), "", false);
+    let root = root();
+    let create = || {
+        seals
+            .create_shares(name("recovery"), &root, Quorum::default())
+            .unwrap()
+    };
+    let (predecessor, _) = create();
+    let (old, shares) = create();
+    let (adopted, _) = seals.adopt_shares(name("recovery-2"), &shares).unwrap();
+    let later_ms = old.created_at_ms + 20;
+    let successor = Seal {
+        created_at_ms: later_ms,
+        ..create().0
+    };
+
+    let mut changes = vec![
+        removal_of(&old),
+        SealChange::new(Action::Added, &successor, later_ms),
+    ];
+    let removed = [&predecessor, &old, &adopted, &successor].map(|seal| is_removed(seal, &changes));
+    assert_eq!(removed, [true, true, true, false]);
+
+    changes.push(SealChange::new(Action::Added, &old, later_ms));
+    assert!(!is_removed(&old, &changes));
+}
+
+#[test]
+fn removal_is_pending_only_once_it_has_taken_effect() {
+    let folder = tempfile::tempdir().unwrap();
+    let seals = node(folder.path(), "", false);
+    add_shares(&seals, "old", &root());
+    let old = seals.list().unwrap().remove(0);
+
+    seals.record_change(Action::Removed, &old).unwrap();
+    assert!(seals.pending_changes().unwrap().is_empty());
+
+    seals.remove(&old.name, old.root_key).unwrap();
+    let pending = seals.pending_changes().unwrap();
+    assert!(is_removed(&old, &pending));
+
+    seals.forget_change(&pending[0]).unwrap();
+    assert!(seals.pending_changes().unwrap().is_empty());
 }

@@ -121,6 +121,7 @@ kms_seal_wrong_secrets_total Shares and passphrases that did not open a seal.
 kms_sealed 1 if the node is waiting for a seal to open, else 0.
 kms_seals Seals of the root key that the node uses.
 kms_seals_failing Automatic seals that did not open at the last attempt. An unreadable seal file or root key file counts as one.
+kms_seals_reinstated Seals that a restore has left on this node although they were removed, or may have been.
 kms_seals_self_contained Seals that open without an HSM or a KMS.
 kms_seals_untested Seals that have never opened on this node.
 kms_secrets_to_rewrap Secrets that a replaced wrapping key still wraps.

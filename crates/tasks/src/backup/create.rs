@@ -40,7 +40,7 @@ pub(crate) type Pieces = Receiver<Result<Vec<u8>, String>>;
 pub struct BackupCreator {
     pub(super) raft: Node,
     pub(super) keyring: Arc<Keyring>,
-    seals: Seals,
+    pub(super) seals: Seals,
     pub(super) clock: Clock,
 }
 

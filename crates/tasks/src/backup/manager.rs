@@ -7,7 +7,10 @@ use super::contents::{carries, is_standalone};
 use super::coverage::Examined;
 use super::findings::{Cause, Findings, lock};
 use super::schedule::{self, POLL_INTERVAL};
-use super::{Backup, BackupCreator, BackupStore, StoreError, StoredBackup, archiver, inspection, rehearsal};
+use super::{
+    Backup, BackupCreator, BackupStore, StoreError, StoredBackup, archiver, inspection, rehearsal,
+    seal_changes,
+};
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use kms_domain::model::rows::Region;
@@ -159,6 +162,7 @@ impl Backups {
                 Box::pin(archiver::run(&self, &health)),
                 Box::pin(inspection::run(&self, &health)),
                 Box::pin(rehearsal::run(&self)),
+                Box::pin(seal_changes::run(&self)),
                 Box::pin(self.prune_segments_periodically()),
                 self.measure(),
             );

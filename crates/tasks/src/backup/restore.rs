@@ -2,6 +2,7 @@
 //! fenced.
 
 use super::contents::{Contents, ContentsError, Origin};
+use super::seal_changes::restore_seals;
 use super::store::settle;
 use kms_crypto::wrap::RootKeyId;
 use kms_domain::State;
@@ -34,6 +35,8 @@ pub struct Restored {
     pub root_key: RootKeyId,
     /// The node's seals of that key.
     pub seals: Vec<Seal>,
+    /// Notes for the operator about seals that were removed, or may have been.
+    pub seal_notes: Vec<String>,
 }
 
 /// Restores the region's state into the configured data folder, which must be empty. `address` is the Raft
@@ -59,6 +62,7 @@ pub async fn restore(
     let mut state = replay.state;
     let log_index = replay.last.index;
     let members = replay.members;
+    let saved_region = state.region().cloned();
 
     let survivor = match &origin {
         Origin::Survivor(folder) => Some(folder.as_path()),
@@ -97,9 +101,7 @@ pub async fn restore(
     // The seals are stored after the folder has proved to be empty, and before the state that needs them.
     let root = keyring.root();
     let is_of_root = |seal: &Seal| seal.root_key == root.id();
-    for seal in seals.into_iter().filter(is_of_root) {
-        node.store(seal, &root)?;
-    }
+    let seal_notes = restore_seals(config, saved_region.as_deref(), &node, seals, &root).await?;
 
     let audit_trails = audit::begin_after_restore(config, survivor, former, log_index, now.0).await;
     let restored = Restored {
@@ -112,6 +114,7 @@ pub async fn restore(
         access_warning: access_warning(&state),
         root_key: root.id(),
         seals: node.list()?.into_iter().filter(is_of_root).collect(),
+        seal_notes,
     };
 
     let address = address.to_owned();

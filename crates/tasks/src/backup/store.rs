@@ -232,6 +232,11 @@ impl BackupStore {
         format!("{}{}{EXTENSION}", self.prefix, time.strftime(TIME))
     }
 
+    /// Returns the subfolder with the records of added and removed seals.
+    pub(super) fn seals_folder(&self) -> String {
+        format!("{}seals", self.prefix)
+    }
+
     /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
     pub(super) async fn ensure_folder(&self) -> Result<(), StoreError> {
         if !self.store.is_missing_folder().await? {

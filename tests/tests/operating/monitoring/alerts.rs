@@ -63,6 +63,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "KmsNoRecoverySeal",
         "kms_seals{node=\"a\"} 2\nkms_seals_self_contained{node=\"a\"} 0\n",
     ),
+    ("KmsSealReinstated", "kms_seals_reinstated{node=\"a\"} 1\n"),
     ("KmsSealUntested", "kms_seals_untested{node=\"a\"} 1\n"),
     (
         "KmsSealsDiffer",

@@ -60,6 +60,7 @@ async fn use_marker_as_passphrase(cluster: &TestCluster, node: &NodeName) -> any
         name: "spare".into(),
         seals: Some(created.seals),
         secret: secret.clone(),
+        keep: false,
     };
     admin.add_seal(add).await?;
     let test = v1::TestSealRequest {

@@ -45,6 +45,9 @@ pub(crate) struct Add {
     /// File with the new passphrase, or - for standard input [default: prompt]
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
+    /// Keep a removed seal that a restore has reinstated, so that `kmsctl status` no longer reports it
+    #[arg(long, conflicts_with = "provider")]
+    keep: bool,
 }
 
 impl Add {
@@ -58,6 +61,13 @@ impl Add {
         let (first, others) = nodes.split_first().ok_or(Failure::Incomplete("node"))?;
 
         let existing = first.seal(self.name.as_str());
+        if self.keep && existing.is_none() {
+            return Err(Failure::Usage(format!(
+                "no node has a seal \"{}\" to keep",
+                self.name
+            )));
+        }
+
         let (seals, secret) = match (existing, self.provider.as_deref()) {
             (Some(seal), Some(provider)) if seal.provider != provider => {
                 let problem = format!("node {} has a {} seal with this name", first.id, seal.provider);
@@ -74,7 +84,12 @@ impl Add {
         };
 
         let name = self.name.to_string();
-        let request = AddSealRequest { name, seals, secret };
+        let request = AddSealRequest {
+            name,
+            seals,
+            secret,
+            keep: self.keep,
+        };
         let outcome = add(Rc::clone(first), request.clone()).await;
         if outcome.is_err() && existing.is_none() && self.shares_out.is_some() {
             output::print_stderr(
@@ -171,6 +186,7 @@ async fn create(node: &Node, request: CreateSealRequest) -> Result<CreateSealRes
 }
 
 async fn add(node: Rc<Node>, request: AddSealRequest) -> Result<String, Failure> {
+    let keep = request.keep;
     let response = node.connection.call(request).await?;
     let SealStatus {
         name,
@@ -178,7 +194,11 @@ async fn add(node: Rc<Node>, request: AddSealRequest) -> Result<String, Failure>
         tested,
         ..
     } = response.seal.ok_or(Failure::Incomplete("seal"))?;
-    let verb = if response.added { "added" } else { "already had" };
+    let verb = match (response.added, keep) {
+        (true, _) => "added",
+        (false, true) => "kept",
+        (false, false) => "already had",
+    };
     Ok(if tested {
         format!("{verb} {provider} seal \"{name}\", tested")
     } else {

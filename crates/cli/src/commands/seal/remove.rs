@@ -9,6 +9,7 @@ use kms_seal::SealName;
 use super::nodes::{Node, Nodes, each, incomplete, report};
 use crate::confirm::confirm;
 use crate::failure::Failure;
+use crate::output;
 use crate::session::Session;
 
 /// Arguments of `kmsctl seal remove`.
@@ -112,8 +113,17 @@ async fn remove(node: Rc<Node>, name: String, dry_run: bool, compromised: bool) 
         dry_run,
         compromised,
     };
-    let removed = node.connection.call(request).await?.removed;
-    Ok(match (removed || node.seal(&name).is_some(), dry_run) {
+    let response = node.connection.call(request).await?;
+    if let Some(reason) = &response.unrecorded_reason {
+        output::print_stderr(&format!(
+            "Warning: node {} cannot record the removal in the backup store: {}. It keeps trying. Until it \
+             succeeds, a restore may install the seal again.",
+            node.id,
+            reason.replace(char::is_control, " ")
+        ));
+    }
+
+    Ok(match (response.removed || node.seal(&name).is_some(), dry_run) {
         (false, _) => format!("has no seal \"{name}\""),
         (true, true) => format!("seal \"{name}\" can be removed"),
         (true, false) => format!("removed seal \"{name}\""),

@@ -90,6 +90,7 @@ fn seal_row(node_id: &Value, seal: &Value, shows_root_key: bool) -> Value {
     row["NodeId"] = node_id.clone();
     row["State"] = json!(match text("TestedAt").split_once('T') {
         _ if seal["Problem"].is_string() => "FAILING".to_owned(),
+        _ if seal["Reinstated"].is_string() => "REINSTATED".to_owned(),
         Some((date, _)) => format!("tested {date}"),
         None => "NEVER TESTED".to_owned(),
     });

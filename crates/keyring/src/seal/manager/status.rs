@@ -88,6 +88,7 @@ impl State {
             tested: problem.is_none() && tested_at.is_some(),
             tested_at: tested_at.map(Into::into),
             problem,
+            reinstated: self.reinstated.get(&seal.name).map(|reason| (*reason).to_owned()),
         }
     }
 
@@ -102,6 +103,7 @@ impl State {
         gauge!("kms_seals").set(count(|_| true));
         gauge!("kms_seals_failing")
             .set(count(|seal| seal.problem.is_some()) + u32::from(self.file_problem().is_some()));
+        gauge!("kms_seals_reinstated").set(count(|seal| seal.reinstated.is_some()));
         gauge!("kms_seals_untested").set(count(|seal| !seal.tested && seal.problem.is_none()));
         gauge!("kms_seals_self_contained").set(count(|seal| seal.self_contained));
     }

@@ -191,11 +191,15 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
         audit_trails,
         root_key,
         seals,
+        seal_notes,
     } = restored;
     let region = &config.region;
     let mut out = std::io::stdout().lock();
     writeln!(out, "{audit_trails}")?;
 
+    for note in seal_notes {
+        writeln!(out, "{}", kms_text::escape_for_terminal(&note))?;
+    }
     if seals.iter().any(|seal| seal.provider() != Provider::File) {
         writeln!(out, "The node has these seals of root key {root_key}:")?;
         for seal in &seals {

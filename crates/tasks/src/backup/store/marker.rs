@@ -1,6 +1,6 @@
 //! The object `CLUSTER-REGION-log/owner`, which identifies a store and the incarnation that writes to it.
 //!
-//! It guards against mistakes, not attacks, so it is not signed. A restore never reads it.
+//! It guards against mistakes, not attacks, so it is not signed. A restore works without it.
 
 use super::{BackupStore, StoreError};
 use kms_domain::vocabulary::Incarnation;
