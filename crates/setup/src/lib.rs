@@ -10,6 +10,7 @@ mod node_config;
 pub mod record;
 pub mod revocation;
 mod root_key;
+pub mod seals;
 pub mod signer;
 pub mod topology;
 pub mod write;

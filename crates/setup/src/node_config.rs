@@ -7,9 +7,15 @@ use std::net::Ipv6Addr;
 const HEADER: &str = "# Written by `kmsctl setup`. Put your own settings under [settings] in the topology.\n\
                       # docs/reference/configuration.md describes every setting.\n";
 
-/// Returns the configuration of `node`. The listeners in `with_crl` have a revocation list.
-pub(crate) fn node_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
-    let basic = basic_config(topology, node, with_crl)?;
+/// Returns the configuration of `node`. The listeners in `with_crl` have a revocation list. Without a `seal`
+/// section, the node reads `root.key`.
+pub(crate) fn node_config(
+    topology: &Topology,
+    node: &Node,
+    seal: Option<toml::Table>,
+    with_crl: &[&str],
+) -> anyhow::Result<String> {
+    let basic = basic_config(topology, node, seal, with_crl)?;
     let overlay = topology.node_overlay(node)?;
     if overlay.is_empty() {
         return Ok(format!("{HEADER}{basic}"));
@@ -19,8 +25,13 @@ pub(crate) fn node_config(topology: &Topology, node: &Node, with_crl: &[&str]) -
     Ok(format!("{HEADER}{}", toml::to_string(&settings)?))
 }
 
-fn basic_config(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
-    let seal = match topology.seal_section(&node.region) {
+fn basic_config(
+    topology: &Topology,
+    node: &Node,
+    seal: Option<toml::Table>,
+    with_crl: &[&str],
+) -> anyhow::Result<String> {
+    let seal = match seal {
         Some(section) => toml::to_string(&BTreeMap::from([("seal", section)]))?,
         None => "[seal]\nprovider = \"file\"\npath = \"root.key\"\n".to_owned(),
     };

@@ -6,7 +6,7 @@
 
 use crate::files::{read_toml, write_private};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The record of one region. Unknown fields are ignored, so that an older `kmsctl` can read a newer record.
@@ -21,6 +21,10 @@ pub struct RegionRecord {
     pub must_require_backup: bool,
     /// Whether this incarnation has been a council member.
     pub joined_council: bool,
+    /// The seals that the nodes have, and the declared seals that they once had. `None` if that is unknown.
+    pub seals: Option<BTreeSet<String>>,
+    /// The seals that have left the topology, and without which every node was seen to have a tested seal.
+    pub unused_seals: BTreeSet<String>,
     /// The incarnation of each peer that this region has pinned.
     pub peers: BTreeMap<String, String>,
 }
@@ -54,6 +58,11 @@ impl RegionRecord {
             toml::to_string(self)?
         );
         write_private(&Self::path(out, region), text.as_bytes())
+    }
+
+    /// Returns whether the region exists, and is not known to lack this seal.
+    pub(crate) fn may_have_seal(&self, name: &str) -> bool {
+        self.incarnation.is_some() && self.seals.as_ref().is_none_or(|seals| seals.contains(name))
     }
 
     /// Returns whether the region may have existed on other disks than the empty ones with these store ids.

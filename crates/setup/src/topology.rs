@@ -379,10 +379,10 @@ impl Topology {
         self.region_seal.get(region).or(self.seal.as_ref())
     }
 
-    /// Returns the sections that the topology copies into the configuration of a region's nodes.
-    pub(crate) fn shared_sections(&self, region: &str) -> anyhow::Result<toml::Table> {
+    /// Returns `seal` and the sections that the topology copies into the configuration of a region's nodes.
+    pub(crate) fn shared_sections(&self, seal: Option<toml::Table>) -> anyhow::Result<toml::Table> {
         let sections = [
-            ("seal", self.seal_section(region).cloned()),
+            ("seal", seal),
             ("object_store", self.object_store.clone()),
             ("audit", self.audit.clone()),
             (

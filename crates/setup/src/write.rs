@@ -29,8 +29,10 @@ use crate::node_config::node_config;
 use crate::record::RegionRecord;
 use crate::revocation::entries;
 use crate::root_key::generate_root_key;
+use crate::seals::RegionSeals;
 use crate::signer::{Renewal, Signer, update_file};
 use crate::topology::{Node, Topology};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -51,6 +53,8 @@ pub struct Paths {
 struct Writer<'a> {
     topology: &'a Topology,
     paths: &'a Paths,
+    /// The seals of each region, as read before any file was changed.
+    seals: BTreeMap<String, RegionSeals>,
     written: Vec<PathBuf>,
 }
 
@@ -63,12 +67,17 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     let mut writer = Writer {
         topology,
         paths,
+        seals: BTreeMap::new(),
         written: Vec::new(),
     };
 
     writer.check_cluster_name()?;
     for region in topology.regions.keys() {
         writer.check_secrets_are_present(region)?;
+
+        let seals = RegionSeals::read(topology, &paths.out, region)?;
+        seals.check_keys_are_unchanged()?;
+        writer.seals.insert(region.clone(), seals);
     }
     for node in topology.nodes()? {
         writer.check_config(&node)?;
@@ -80,6 +89,9 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         writer.authority(KMIP)?.revoke(&[], &kmip_list)?;
     }
 
+    for (region, seals) in &writer.seals {
+        seals.update_record(&paths.out, region)?;
+    }
     for region in topology.regions.keys() {
         writer.region(region)?;
     }
@@ -93,6 +105,16 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
 }
 
 impl Writer<'_> {
+    fn seal_section(&self, region: &str) -> Option<toml::Table> {
+        self.seals.get(region)?.section()
+    }
+
+    fn retains_root_key_file(&self, region: &str) -> bool {
+        self.seals
+            .get(region)
+            .is_some_and(RegionSeals::retains_root_key_file)
+    }
+
     fn authority(&self, name: &str) -> anyhow::Result<Authority> {
         Authority::open_or_create_with_lifetime(&self.paths.authorities, name, MARK, AUTHORITY_VALID_FOR)
     }
@@ -180,7 +202,16 @@ impl Writer<'_> {
             && (folder.join("root.key").exists() || !self.is_generated(region))
         {
             self.root_key_files(&folder, if kubernetes.is_some() { &[] } else { &nodes })?;
+        } else if self.retains_root_key_file(region)
+            && kubernetes.is_none()
+            && folder.join("root.key").exists()
+        {
+            // Only new nodes get a copy, because `kmsctl seal remove` may have deleted those of the others.
+            let mut new = nodes.clone();
+            new.retain(|node| !folder.join(format!("node-{}", node.id)).exists());
+            self.root_key_files(&folder, &new)?;
         }
+
         nodes.iter().try_for_each(|node| self.node(node))?;
         let haproxy = folder.join("haproxy.cfg");
         if let Some(endpoint) = self.topology.endpoints.get(region)
@@ -245,7 +276,7 @@ impl Writer<'_> {
             None => self.write_config(
                 &folder,
                 "kmsd.toml",
-                &node_config(self.topology, node, &with_crl)?,
+                &node_config(self.topology, node, self.seal_section(&node.region), &with_crl)?,
             ),
         }
     }

@@ -6,6 +6,7 @@ mod apply;
 mod aws_files;
 mod backups;
 mod council;
+mod declared_seals;
 mod guards;
 pub(super) mod installation;
 mod kubernetes;
@@ -20,6 +21,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use kms_setup::record::RegionRecord;
+use kms_setup::seals::RegionSeals;
 use kms_setup::topology::{EXAMPLE, KUBERNETES_EXAMPLE, Topology};
 use kms_setup::write::{Paths, awaited_requests, leftover_certificates, write};
 use serde_json::json;
@@ -99,7 +101,7 @@ impl Setup {
         let next = next_steps(&topology, &absolute(plan)?, &paths, &written)?;
         let warnings = [
             topology.warnings(),
-            seals::leftover_files(&topology, &paths.out),
+            seals::former_seals(&topology, &paths.out)?,
             seals::missing_files(&topology, &paths.out, &written),
             awaited_requests(&topology, &paths.out),
             leftover_certificates(&topology, &paths).map_err(usage)?,
@@ -158,7 +160,7 @@ fn next_steps(
     };
 
     let mut regions = topology.regions.keys();
-    let keep = if regions.all(|region| topology.seal_section(region).is_some()) {
+    let keep = if regions.all(|region| !uses_generated_root_key(topology, &paths.out, region)) {
         "in a safe place."
     } else {
         "and each region's root.key in a safe place. Backups cannot be restored without the root key."
@@ -166,9 +168,15 @@ fn next_steps(
     Ok(format!("{text}Keep {} {keep}", paths.authorities.display()))
 }
 
+/// Returns whether a region's nodes are configured to read the `root.key` that setup generates.
+fn uses_generated_root_key(topology: &Topology, out: &Path, region: &str) -> bool {
+    topology.seal_section(region).is_none()
+        || RegionSeals::read(topology, out, region).is_ok_and(|seals| seals.retains_root_key_file())
+}
+
 fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
     let needs_init = |region: &&str| {
-        topology.seal_section(region).is_some()
+        !uses_generated_root_key(topology, out, region)
             && !topology.kubernetes.contains_key(*region)
             && !RegionRecord::path(out, region).exists()
     };

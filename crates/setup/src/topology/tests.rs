@@ -189,7 +189,7 @@ fn ipv6_addresses_have_brackets_except_in_certificates() {
     let topology = read(&text).unwrap();
     let node = topology.nodes_of("us-east-1").unwrap().remove(0);
     assert_eq!(node.host, "2001:db8::1");
-    let config = crate::node_config::node_config(&topology, &node, &[]).unwrap();
+    let config = crate::node_config::node_config(&topology, &node, None, &[]).unwrap();
     for value in ["\"[::]:7101\"", "\"https://[2001:db8::1]:7104\""] {
         assert!(config.contains(value), "{config}");
     }

@@ -19,7 +19,10 @@ impl Writer<'_> {
             return Ok(());
         }
         let path = self.paths.out.join(".kmsd.toml");
-        write_private(&path, node_config(self.topology, node, &[])?.as_bytes())?;
+        write_private(
+            &path,
+            node_config(self.topology, node, self.seal_section(&node.region), &[])?.as_bytes(),
+        )?;
         let kmsd = &self.paths.kmsd;
         let output = Command::new(kmsd)
             .args(["check-config", "--config"])

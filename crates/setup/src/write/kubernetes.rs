@@ -65,7 +65,8 @@ impl Writer<'_> {
             "certificates",
             &certificate_files(self.topology, &release),
         )?;
-        if self.topology.seal_section(region).is_none() && release.folder.join("root.key").exists() {
+        let needs_file = self.topology.seal_section(region).is_none() || self.retains_root_key_file(region);
+        if needs_file && release.folder.join("root.key").exists() {
             let files = [("root.key".to_owned(), release.folder.join("root.key"))];
             self.secret(&release, "root-key", &files.into())?;
         }
@@ -165,7 +166,7 @@ impl Writer<'_> {
     fn shared_config(&self, release: &Release<'_>) -> anyhow::Result<toml::Table> {
         let topology = self.topology;
         let region = release.region;
-        let mut config = topology.shared_sections(region)?;
+        let mut config = topology.shared_sections(self.seal_section(region))?;
         config.insert("console".to_owned(), self.console(release)?.into());
         if topology.kmip {
             config.insert("kmip".to_owned(), toml::Table::new().into());

@@ -1,6 +1,7 @@
 //! The life of a region with each seal provider: setup, a root key rotation, a new node, and restores after
 //! the loss of every disk.
 
+mod changes;
 mod site;
 
 use super::WITHIN;
@@ -12,6 +13,7 @@ use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use site::{Site, config};
 use std::fs;
+use std::path::Path;
 
 fn init(options: &str) -> String {
     format!("kmsd seal init --config {} {options}", config(1))
@@ -21,24 +23,29 @@ fn verify(node: u16, options: &str) -> String {
     format!("kmsd verify-backup --config {} {options}", config(node))
 }
 
+fn hsm_section(hsm: &SoftHsm, pin_file: &Path) -> String {
+    let member = hsm.member();
+    let mut section = format!(
+        "[seal.hsm]\nprovider = \"pkcs11\"\nmodule = {:?}\ntoken_label = \"hsm-a\"\npin_file = {pin_file:?}\n\
+         [seal.hsm.environment]\n",
+        member.module
+    );
+    section.extend(
+        member
+            .environment
+            .iter()
+            .map(|(name, value)| format!("{name} = {value:?}\n")),
+    );
+    section
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_and_shares_restore_a_region_that_lost_its_hsm() -> anyhow::Result<()> {
     let Some(hsm) = SoftHsm::new("hsm-a") else {
         return Ok(());
     };
     let mut site = Site::new("seal-pkcs11")?;
-    let (member, pin_file) = (hsm.member(), site.write("pin", "a wrong PIN\n")?);
-    site.section = format!(
-        "[seal.hsm]\nprovider = \"pkcs11\"\nmodule = {:?}\ntoken_label = \"hsm-a\"\npin_file = {pin_file:?}\n\
-         [seal.hsm.environment]\n",
-        member.module
-    );
-    site.section.extend(
-        member
-            .environment
-            .iter()
-            .map(|(name, value)| format!("{name} = {value:?}\n")),
-    );
+    site.section = hsm_section(&hsm, &site.write("pin", "a wrong PIN\n")?);
     site.prefer_production()?;
     assert!(site.generate(&[1, 2, 3])?.contains("kmsd seal init"));
     site.start()?;

@@ -17,7 +17,7 @@ use crate::output;
 use crate::session::{Session, TIMEOUT};
 
 /// The time limit of a seal call. It allows for an HSM that generates an RSA key.
-const SEAL_TIMEOUT: Duration = Duration::from_secs(90);
+pub(in crate::commands) const SEAL_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A node that responded.
 pub(in crate::commands) struct Node {
@@ -234,7 +234,7 @@ pub(super) fn report(
 const REPEAT: &str = "Fix this, and run the same command again.";
 
 /// Returns the failure that lists `problems` below `heading`.
-pub(super) fn incomplete(heading: &str, problems: &[String], advice: &str) -> Failure {
+pub(in crate::commands) fn incomplete(heading: &str, problems: &[String], advice: &str) -> Failure {
     // Text from a node must not be able to start a line of its own.
     let lines: Vec<String> = problems
         .iter()

@@ -12,7 +12,8 @@ use kms_setup::topology::Topology;
 use super::installation::Installation;
 use super::report::Report;
 use super::{
-    absolute, account, backups, council, guards, membership, protection, regions, seals, survey, usage,
+    absolute, account, backups, council, declared_seals, guards, membership, protection, regions, seals,
+    survey, usage,
 };
 use crate::failure::Failure;
 use crate::options::Options;
@@ -25,6 +26,8 @@ The command does only what is missing, and is safe to interrupt and to run again
 PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
 
 It asks before it adds or removes nodes of an existing region. Without a terminal or --yes, it only warns.
+
+It adds and tests the topology's file, pkcs11 and kms seals, and exits with status 5 if one does not open.
 
 It never bootstraps a region that existed before and never replaces a pinned identity: it exits with status 5
 and points to docs/runbooks/lost-disks.md. It exits with status 6 if a node is not ready in time.")]
@@ -81,5 +84,8 @@ async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) 
     regions::pair(installation, &mut all, report).await?;
     council::complete(installation, &mut all, report).await?;
     account::create(installation, &all, report).await?;
-    Box::pin(protection::protect(installation, &all, report)).await
+    Box::pin(protection::protect(installation, &all, report)).await?;
+
+    // This comes last, so that a broken HSM does not hold up the other steps.
+    Box::pin(declared_seals::converge(installation, &mut all, report)).await
 }

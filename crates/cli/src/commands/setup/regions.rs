@@ -41,6 +41,7 @@ pub(super) async fn bootstrap(
             *record = RegionRecord {
                 incarnation,
                 must_require_backup: record.must_require_backup,
+                seals: record.seals.take(),
                 ..RegionRecord::default()
             };
         }

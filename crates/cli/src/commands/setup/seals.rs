@@ -9,6 +9,7 @@ use std::path::Path;
 use kms_proto::admin::v1::{ExportSealsRequest, InstallSealsRequest, RegionStatusResponse, SealStatus};
 use kms_seal::{Provider, parse_root_key_file};
 use kms_setup::record::RegionRecord;
+use kms_setup::seals::RegionSeals;
 use kms_setup::topology::{Node, Topology};
 use zeroize::Zeroizing;
 
@@ -16,14 +17,14 @@ use super::guards::{RESTORE, check_identity, refuse};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{CALL_TIMEOUT, NodeStatus, Region, query_nodes};
-use super::{shell_word, usage};
+use super::{shell_word, usage, uses_generated_root_key};
 use crate::failure::Failure;
 
 fn is_sealed(status: &RegionStatusResponse) -> bool {
     status.seals.as_ref().is_some_and(|seals| seals.sealed)
 }
 
-fn seals_of(status: &RegionStatusResponse) -> impl Iterator<Item = &SealStatus> {
+pub(super) fn seals_of(status: &RegionStatusResponse) -> impl Iterator<Item = &SealStatus> {
     status.seals.iter().flat_map(|node| &node.seals)
 }
 
@@ -33,7 +34,7 @@ fn stored_root_keys(status: &RegionStatusResponse) -> BTreeSet<&str> {
     stored.map(|seal| seal.root_key_id.as_str()).collect()
 }
 
-fn root_key(status: &RegionStatusResponse) -> Option<&str> {
+pub(super) fn root_key(status: &RegionStatusResponse) -> Option<&str> {
     status.seals.as_ref()?.root_key_id.as_deref()
 }
 
@@ -61,8 +62,12 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
                 copies.push((source, node));
                 continue;
             }
-            // A node that its root key file has unsealed accepts seals only from `seal add`.
-            for seal in seals_of(held).filter(|seal| seal.provider != Provider::File.as_str()) {
+            // A node that its root key file has unsealed accepts seals only from `seal add`. A later step
+            // adds the declared automatic ones.
+            let seals =
+                RegionSeals::read(&installation.topology, &installation.out, &node.region).map_err(usage)?;
+            let stored = seals_of(held).filter(|seal| seal.provider != Provider::File.as_str());
+            for seal in stored.filter(|seal| !(seal.automatic && seals.declares(&seal.name))) {
                 report.warn(format!(
                     "{node} lacks a seal that node {} has. Run: kmsctl --context {} seal add {}",
                     source.id,
@@ -122,7 +127,9 @@ fn find_source<'a>(
         .incarnation
         .is_some();
     let has_nothing = |(_, status): &NodeStatus| is_sealed(status) && seals_of(status).next().is_none();
-    if installation.topology.seal_section(name).is_some() && region.iter().all(has_nothing) {
+    if !uses_generated_root_key(&installation.topology, &installation.out, name)
+        && region.iter().all(has_nothing)
+    {
         if existed {
             refuse(
                 &format!("no node of {name} has seals, but the region existed before"),
@@ -212,7 +219,7 @@ pub(super) fn check_root_keys(installation: &Installation, region: &Region, repo
     let file = installation.out.join(name).join("root.key");
     let contents = std::fs::read(&file).map(Zeroizing::new).ok();
     let keys = contents.and_then(|contents| parse_root_key_file(&contents).ok());
-    if installation.topology.seal_section(name).is_none()
+    if uses_generated_root_key(&installation.topology, &installation.out, name)
         && keys.is_some_and(|keys| keys.iter().all(|(key, _)| key.id().to_string() != current))
     {
         report.warn(format!(
@@ -229,7 +236,7 @@ pub(super) fn missing_files(topology: &Topology, out: &Path, written: &[String])
     for node in topology.nodes().unwrap_or_default() {
         let folder = out.join(&node.region).join(format!("node-{}", node.id));
         let is_new = written.contains(&folder.join("tls/raft-ca.pem").display().to_string());
-        let needs_file = node.pod.is_none() && topology.seal_section(&node.region).is_none();
+        let needs_file = node.pod.is_none() && uses_generated_root_key(topology, out, &node.region);
         if is_new && needs_file && !folder.join("root.key").exists() {
             warnings.push(format!(
                 "{} has no root key. Copy root.key from one of the region's nodes, or from your own copy, to the \
@@ -241,23 +248,39 @@ pub(super) fn missing_files(topology: &Topology, out: &Path, written: &[String])
     warnings
 }
 
-/// Returns a warning for each region that has moved to other seals, but whose generated root key file
-/// remains.
-pub(super) fn leftover_files(topology: &Topology, out: &Path) -> Vec<String> {
-    let moved = topology
-        .regions
-        .keys()
-        .filter(|region| topology.seal_section(region).is_some());
-    let files = moved
-        .flat_map(|region| ["root.key", "secrets/root-key.yaml"].map(|file| out.join(region).join(file)))
-        .filter(|file| file.exists());
-    files
-        .map(|file| {
-            format!(
-                "{} is a plain root key that setup no longer uses. Delete it and its copies in the node folders, \
-                 unless an older backup needs it.",
-                file.display()
-            )
-        })
-        .collect()
+/// Returns a warning for each seal that has left the topology, but whose settings or generated files remain.
+pub(super) fn former_seals(topology: &Topology, out: &Path) -> Result<Vec<String>, Failure> {
+    let mut warnings = Vec::new();
+    for region in topology.regions.keys() {
+        let seals = RegionSeals::read(topology, out, region).map_err(usage)?;
+        for name in seals.retained() {
+            warnings.push(format!(
+                "{region} keeps the settings of seal {name:?}, which is not in the topology, because its nodes may \
+                 need it to start. Keep its file or key. Install the new files, and run `kmsctl setup apply`, which \
+                 says how to continue."
+            ));
+        }
+        if seals.has_file_seal() {
+            continue;
+        }
+
+        let files = ["root.key", "secrets/root-key.yaml"].map(|file| out.join(region).join(file));
+        for file in files.iter().filter(|file| file.exists()) {
+            let file = file.display();
+            warnings.push(if seals.is_root_key_file_unused() {
+                format!(
+                    "{region} no longer needs the plain root key {file} to start. Move it to a safe place: without \
+                     recovery shares, it alone opens older backups and survives the loss of an HSM or a KMS. Then \
+                     delete its copies in the node folders and on the nodes."
+                )
+            } else {
+                format!(
+                    "{file} may be the only way to open {region} and its backups, but the nodes' configuration does \
+                     not name it. Keep it, and run `kmsctl setup apply` before you restart a node. If a node is \
+                     already sealed, see docs/operations/setup.md#changing-the-seals."
+                )
+            });
+        }
+    }
+    Ok(warnings)
 }

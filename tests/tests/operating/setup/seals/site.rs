@@ -132,6 +132,14 @@ impl Site {
         self.nodes = Nodes::default();
     }
 
+    /// Restarts every node, and checks that the region decrypts without an operator's help.
+    pub(super) async fn restart(&mut self) -> anyhow::Result<()> {
+        self.stop();
+        self.start()?;
+        assert_eq!(self.retry("kmsctl decrypt --in ciphertext").await?, PLAINTEXT);
+        Ok(())
+    }
+
     /// Runs `kmsctl setup apply`. If `secret` has options, it must first ask for the nodes to be unsealed.
     pub(super) async fn apply(&self, secret: &str) -> anyhow::Result<String> {
         let apply = "kmsctl setup apply topology.toml --out out";
