@@ -94,7 +94,7 @@ impl Add {
         if outcome.is_err() && existing.is_none() && self.shares_out.is_some() {
             output::print_stderr(
                 "The new shares reveal the root key. Keep them if `kmsctl seal status` shows this seal on any \
-                 node, and destroy them otherwise.",
+                 node, or if a node is down. Otherwise destroy them.",
             );
         }
 

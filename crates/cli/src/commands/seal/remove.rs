@@ -99,8 +99,9 @@ impl Remove {
             );
         }
         lines.push(
-            "Backups from before you added the remaining seals may open only with this one. Unless the \
-             region has a working backup store, make a new backup first, with `kmsctl backup create`."
+            "Backups from before you added the remaining seals may open only with this one, so keep its \
+             secret for as long as you keep them. Unless the region has a working backup store, make a new \
+             backup first, with `kmsctl backup create`."
                 .to_owned(),
         );
         lines.join("\n")

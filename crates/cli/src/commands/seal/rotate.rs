@@ -84,7 +84,8 @@ impl Rotate {
             (Some(rotation), _, true) => {
                 let cancelled = cancel(session, &rotation.new_root_key_id).await?;
                 print_stderr(
-                    "The rotation is cancelled. Its shares and its file open nothing, so discard them.",
+                    "The rotation is cancelled. Discard the new shares and the new key file, and keep those of \
+                     the current root key.",
                 );
                 cancelled
             }

@@ -99,7 +99,8 @@ pub(in crate::commands) fn deliver_shares(
         source: io::Error::other(error),
     })?;
     output::print_stderr(&format!(
-        "Wrote {} to {}. Give each to a different person, and delete the files.",
+        "Wrote {} to {}. Give each to a different person. Delete the files only after the holders' copies \
+         have been tested.",
         count(files.len(), "share"),
         out.display()
     ));
