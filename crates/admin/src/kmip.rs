@@ -126,7 +126,10 @@ impl AdminCall {
             reactivation(&view.state, key, self.clock.now())?;
         }
 
-        if !request.activate || view.state.key(&key).is_some_and(|key| key.deletion.is_some()) {
+        let is_recoverable = view.state.key(&key).is_some_and(|key| {
+            key.deletion.is_some() || (!key.is_replica() && key.reported_kmip_state().is_some())
+        });
+        if !request.activate || is_recoverable {
             let changed = self.command(&request, Command::RecoverKmipObject(key)).await?;
             self.service
                 .confirm_kmip_change(&*self.call, key, &changed)

@@ -23,6 +23,7 @@ mod peer_aliases;
 mod protection;
 mod proxy_stores;
 mod resolve;
+mod revoked_replicas;
 mod status;
 mod witnesses;
 

@@ -1,6 +1,8 @@
 //! The encoding of KMIP objects.
 
-use kms_domain::model::kmip::{KmipAttribute, KmipContent, KmipCopy, KmipDevice, KmipObject, KmipRevocation};
+use kms_domain::model::kmip::{
+    KmipAttribute, KmipContent, KmipCopy, KmipDevice, KmipObject, KmipRevocation, ReportedKmipState,
+};
 use kms_domain::model::kmip_regions::{AccountScope, KmipCoverage, KmipRegion, KmipReservation};
 use kms_proto::internal::state::v1 as pb;
 
@@ -8,7 +10,8 @@ use super::DecodeError;
 use super::wire::{Field, Wire, message_in_message, messages};
 
 messages! {
-    KmipCopy => KmipCopy { object, copies_needed };
+    KmipCopy => KmipCopy { object, copies_needed, reported };
+    ReportedKmipState => ReportedKmipState { stamp, state, recorded_state };
     KmipObject => KmipObject {
         scope, content, regions, state, last_change_date, activation_date, deactivation_date,
         compromise_date, destroy_date, revocation, attributes, identifier, replaces,

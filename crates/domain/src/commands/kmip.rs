@@ -6,8 +6,9 @@ use super::recovery::remake_replicas::creation;
 use crate::model::command::CreateKey;
 use crate::model::key::{Key, KeyName};
 use crate::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipCopy, KmipLabel, KmipObject, ReplicateKmipObject,
+    ChangeKmipObject, CreateKmipObject, DisableKmipCopy, KmipCopy, KmipLabel, KmipObject, ReplicateKmipObject,
 };
+use crate::multi_region::keys::disables::kmip::{with_report, withdraw_report};
 use crate::multi_region::keys::replica_set::{incarnation_at, request_replica};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::kmip::set_object;
@@ -15,7 +16,7 @@ use crate::rules::primary::{check_target, deciding_primary};
 use crate::rules::region::current_region;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{Incarnation, KeyOrigin, KeySpec, KeyUsage, KmipState, RegionName};
-use crate::{Changes, KmsError, Proposal, State};
+use crate::{Changes, KmsError, Proposal, Reply, Row, State};
 
 /// Creates the object as a primary. It stays pending until enough of its replicas have acknowledged it.
 pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObject) -> Outcome {
@@ -51,6 +52,7 @@ pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObj
     key.kmip = Some(Box::new(KmipCopy {
         object,
         copies_needed,
+        reported: None,
     }));
 
     let (reply, mut changes) = insert(state, key.clone(), &as_key)?;
@@ -81,24 +83,46 @@ pub(crate) fn replicate(state: &State, command: &ReplicateKmipObject) -> Outcome
     write(state, key, &object)
 }
 
+/// Applies another replica's report, unless the copy has learned as much in the meantime.
+pub(crate) fn disable_copy(state: &State, report: &DisableKmipCopy) -> Outcome {
+    let (held, _) = state.existing_key(&report.key)?;
+    let changes = with_report(state, held, report).map_or_else(Changes::none, regional_change);
+    Ok((Reply::Done, changes))
+}
+
+/// Writes a change that concerns only this region's copy.
+fn regional_change(mut key: Key) -> Changes {
+    key.raise_authz_revision();
+
+    let mut changes = Changes::none();
+    changes.put(Row::Key(key.into()));
+    changes
+}
+
 /// Cancels the deletion of all copies. The object becomes Deactivated, or Compromised if it was before.
 ///
 /// A restore or an abandonment can also schedule the deletion of a copy that no client has destroyed. Any region
-/// can cancel that, and the object keeps its state.
+/// can cancel that, and the object keeps its state. It can likewise withdraw another replica's report.
 pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
+    if let Some(key) = state.key(name)
+        && key.reported_kmip_state().is_some()
+        && key.deletion.is_none()
+    {
+        let mut key = Key::clone(key);
+        withdraw_report(&mut key);
+        return Ok((Reply::Done, regional_change(key)));
+    }
+
     if let Some((key, object)) = state.kmip_object(name)
         && key.is_replica()
         && key.deletion.is_some()
         && !object.is_destroyed()
     {
-        let mut key = Key {
+        let key = Key {
             deletion: None,
             ..Key::clone(key)
         };
-        key.raise_authz_revision();
-        let mut changes = Changes::none();
-        changes.put(crate::Row::Key(key.into()));
-        return Ok((crate::Reply::Done, changes));
+        return Ok((Reply::Done, regional_change(key)));
     }
 
     let (mut key, mut object) = primary(state, name)?;
@@ -197,17 +221,23 @@ fn primary(state: &State, name: &KeyName) -> Result<(Key, KmipObject), KmsError>
 }
 
 fn check_not_destroyed(key: &Key) -> Result<(), KmsError> {
-    match key.deletion {
-        Some(_) => Err(KmsError::Validation(format!(
+    let is_reported = key
+        .reported_kmip_state()
+        .is_some_and(|reported| reported.state == KmipState::Destroyed);
+    if key.deletion.is_some() || is_reported {
+        return Err(KmsError::Validation(format!(
             "object {} is destroyed",
             key.name.key_id
-        ))),
-        None => Ok(()),
+        )));
     }
+    Ok(())
 }
 
 fn write(state: &State, mut key: Key, object: &KmipObject) -> Outcome {
     check_object(state, &key.name, object)?;
+
+    // The new object was derived from the reported state, so it replaces the report.
+    withdraw_report(&mut key);
     set_object(&mut key, object);
     key.raise_authz_revision();
     let mut changes = Changes::none();

@@ -12,7 +12,7 @@ pub use super::key_store::{
     CountEncryptions, CreateKeyInStore, CreateKeyStore, RecordRejectedPassword, ReportKeyStoreConnection,
     UpdateKeyStore,
 };
-pub use super::kmip::{ChangeKmipObject, CreateKmipObject, ReplicateKmipObject};
+pub use super::kmip::{ChangeKmipObject, CreateKmipObject, DisableKmipCopy, ReplicateKmipObject};
 pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
 pub use super::peer_aliases::CopyPeerAliases;

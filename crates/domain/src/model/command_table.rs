@@ -249,6 +249,8 @@ macro_rules! every_command {
             12 Keeps ReplicateKmipObject(ReplicateKmipObject) { key, region, incarnation } by kmip::replicate();
             /// Undoes the destruction of a KMIP object during its waiting period.
             12 Keeps RecoverKmipObject(KeyName) by kmip::recover(proposal);
+            /// Applies a Revoke or Destroy that another replica reports.
+            14 Removes DisableKmipCopy(Box<DisableKmipCopy>) { key, stamp, state } by kmip::disable_copy();
             /// Records the identity of the backup store.
             13 Assists AdoptBackupStore(AdoptBackupStore) { store, settled_histories } by backup::adopt_store();
             /// DisableKey of a linked key in a region with stand-in partners, or a partner's report of one.

@@ -6,6 +6,7 @@
 use super::command::NewMaterial;
 use super::error::KmsError;
 use super::key::{Key, KeyName};
+use super::multi_region::RecordStamp;
 use crate::feature_level::{KMIP_EXTENSIONS_LEVEL, KMIP_LEVEL};
 use crate::vocabulary::{
     Incarnation, KeyArn, KeyId, KmipObjectType, KmipScope, KmipState, RegionName, Timestamp,
@@ -16,11 +17,33 @@ use std::sync::Arc;
 /// The KMIP part of a key in one region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KmipCopy {
-    /// The object. Shared.
+    /// The object as this region serves it. Shared, apart from a state that comes from `reported`.
     pub object: KmipObject,
     /// The number of other regions that must hold a new object before clients can use it here. It becomes zero
     /// permanently once they do, so a later outage never hides the object. Regional.
     pub copies_needed: u32,
+    /// A revocation that this copy knows only from another replica. Regional.
+    pub reported: Option<Box<ReportedKmipState>>,
+}
+
+/// The state of an object in a record that has reached another replica, but not this copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReportedKmipState {
+    /// The stamp of that record.
+    pub stamp: RecordStamp,
+    /// The state in that record.
+    pub state: KmipState,
+    /// The state in this copy's own record.
+    pub recorded_state: KmipState,
+}
+
+impl KmipCopy {
+    /// The object's state according to its primary, whatever another replica has reported.
+    pub fn recorded_state(&self) -> KmipState {
+        self.reported
+            .as_ref()
+            .map_or(self.object.state, |reported| reported.recorded_state)
+    }
 }
 
 /// The state that all copies of a KMIP object share.
@@ -225,6 +248,20 @@ impl Key {
         self.kmip.as_deref().map(|copy| &copy.object)
     }
 
+    /// The KMIP object without the state that another replica has reported. Records and merges must use this,
+    /// because a report would otherwise lead to the deletion of the object.
+    pub fn recorded_kmip_object(&self) -> Option<KmipObject> {
+        self.kmip.as_deref().map(|copy| KmipObject {
+            state: copy.recorded_state(),
+            ..copy.object.clone()
+        })
+    }
+
+    /// The revocation of a KMIP object that this copy knows only from another replica.
+    pub fn reported_kmip_state(&self) -> Option<&ReportedKmipState> {
+        self.kmip.as_ref()?.reported.as_deref()
+    }
+
     /// The Unique Identifier by which KMIP clients know this object.
     pub fn unique_identifier(&self) -> String {
         let imported = self.kmip_object().and_then(|object| object.identifier.clone());
@@ -278,6 +315,17 @@ pub struct ChangeKmipObject {
     pub revision: u64,
     /// The object after the change.
     pub object: KmipObject,
+}
+
+/// Restricts the use of a copy, because another replica has a newer record that revokes or destroys it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DisableKmipCopy {
+    /// The object.
+    pub key: KeyName,
+    /// The stamp of the other replica's record.
+    pub stamp: RecordStamp,
+    /// The state in that record.
+    pub state: KmipState,
 }
 
 /// Requests another replica of an object, on its primary.

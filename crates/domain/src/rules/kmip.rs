@@ -7,6 +7,7 @@ use crate::limits::{
 };
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::kmip::{KmipCopy, KmipObject};
+use crate::vocabulary::KmipState;
 
 impl KmipObject {
     /// Checks the size of an object from a client or from another region.
@@ -52,8 +53,10 @@ impl KmipObject {
 
 /// Stores `object` in this copy. Its destruction schedules the copy's deletion, and its recovery cancels that.
 /// Each region counts the waiting period itself, so no other region can shorten it.
+///
+/// A stricter state that another replica has reported stays in force, but never affects the deletion.
 pub(crate) fn set_object(key: &mut Key, object: &KmipObject) {
-    let was_destroyed = key.kmip_object().is_some_and(KmipObject::is_destroyed);
+    let was_destroyed = key.kmip.as_deref().map(KmipCopy::recorded_state) == Some(KmipState::Destroyed);
     if object.is_destroyed() && key.deletion.is_none() {
         let mut deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, object.last_change_date);
         if key.has_replicas() {
@@ -64,8 +67,17 @@ pub(crate) fn set_object(key: &mut Key, object: &KmipObject) {
     } else if was_destroyed && !object.is_destroyed() {
         key.deletion = None;
     }
+
+    let mut object = object.clone();
+    let mut reported = key.reported_kmip_state().cloned().map(Box::new);
+    if let Some(reported) = &mut reported {
+        reported.recorded_state = object.state;
+        object.state = object.state.max(reported.state);
+    }
+
     key.kmip = Some(Box::new(KmipCopy {
-        object: object.clone(),
+        object,
+        reported,
         copies_needed: key.kmip.as_ref().map_or(0, |copy| copy.copies_needed),
     }));
 }

@@ -7,6 +7,7 @@ use super::kmip::KmipIndex;
 use super::kmip_attributes::AttributeIndex;
 use super::peer_aliases::AliasChecksums;
 use super::protection::ProtectionIndex;
+use super::revoked_replicas::RevokedReplicas;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
@@ -41,6 +42,7 @@ pub(crate) struct Indexes {
     pub(crate) unconfirmed: OrdSet<KeyName>,
     /// Linked copies with a disable that their primary has yet to show.
     pub(crate) pending_disables: OrdSet<KeyName>,
+    pub(crate) revoked_replicas: RevokedReplicas,
     /// The number of copies of each peer's blocks, excluding lifted ones.
     pub(crate) peer_blocks: OrdMap<(IdentityId, RegionName), u64>,
     pub(crate) deadlines: OrdSet<(Timestamp, Deadline)>,
@@ -191,6 +193,7 @@ impl Indexes {
         self.key_lists.insert(key);
         self.kmip.insert(key);
         self.kmip_attributes.insert(key);
+        self.revoked_replicas.insert(key);
         self.protection.insert(key);
 
         self.deadlines.extend(deadlines_of(key));
@@ -224,6 +227,7 @@ impl Indexes {
         self.key_lists.remove(key);
         self.kmip.remove(key);
         self.kmip_attributes.remove(key);
+        self.revoked_replicas.remove(key);
         self.protection.remove(key);
         if let Some(entry) = store_entry(key) {
             self.keys_by_store.remove(&entry);

@@ -45,7 +45,7 @@ names!(
 );
 
 names!(
-    /// The lifecycle state of a KMIP object.
+    /// The lifecycle state of a KMIP object. From Active onwards, a greater state is a stricter one.
     KmipState {
         /// Not activated yet.
         PreActive = "PreActive",

@@ -303,6 +303,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::CopyPeerAliases(_) => 98,
         Command::AdoptKey(_) => 99,
         Command::RecordReaders(_) => 100,
+        Command::DisableKmipCopy(_) => 101,
     }
 }
 
@@ -411,6 +412,7 @@ impl Sample for Command {
             98 => Self::CopyPeerAliases(source.draw()),
             99 => Self::AdoptKey(source.draw()),
             100 => Self::RecordReaders(source.draw()),
+            101 => Self::DisableKmipCopy(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

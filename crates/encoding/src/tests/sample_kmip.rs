@@ -1,8 +1,8 @@
 //! Random KMIP objects and commands.
 
 use kms_domain::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipDevice, KmipObject,
-    KmipRevocation, ReplicateKmipObject,
+    ChangeKmipObject, CreateKmipObject, DisableKmipCopy, KmipAttribute, KmipContent, KmipCopy, KmipDevice,
+    KmipObject, KmipRevocation, ReplicateKmipObject, ReportedKmipState,
 };
 use kms_domain::model::kmip_regions::{
     AccountScope, KmipCoverage, KmipRegion, KmipReservation, RecordKmipCoverage, ReserveKmipChange,
@@ -12,7 +12,9 @@ use kms_domain::vocabulary::{KmipObjectType, KmipScope, KmipState};
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
-    KmipCopy { object, copies_needed }
+    KmipCopy { object, copies_needed, reported }
+    ReportedKmipState { stamp, state, recorded_state }
+    DisableKmipCopy { key, stamp, state }
     KmipObject {
         scope, content, regions, state, last_change_date, activation_date, deactivation_date,
         compromise_date, destroy_date, revocation, attributes, identifier, replaces,

@@ -9,9 +9,9 @@ use crate::vocabulary::Timestamp;
 impl Key {
     /// Lists the key's settings.
     pub fn settings(&self) -> Settings {
-        if let Some(object) = self.kmip_object() {
+        if let Some(object) = self.recorded_kmip_object() {
             let mut bare = KmipObject::new(object.scope.clone(), object.content, Timestamp::default());
-            bare.copy_state(object);
+            bare.copy_state(&object);
             return Settings::from([(Setting::KmipState, Value::KmipState(Box::new(bare)))]);
         }
 
@@ -30,6 +30,7 @@ impl Key {
     pub fn set(&mut self, setting: &Setting, value: Option<Value>) {
         if let Some(copy) = &mut self.kmip {
             if let Some(Value::KmipState(other)) = value {
+                copy.reported = None;
                 let object = &mut copy.object;
                 object.copy_state(&other);
                 object.last_change_date = object

@@ -3,6 +3,10 @@
 //! The disable stays *pending* at that copy until the primary's record lists it. Stand-in partners fetch pending
 //! disables from each other, and apply those that their own list lacks. Each therefore applies once, and wins over an
 //! EnableKey that did not know of it.
+//!
+//! The replicas of a KMIP object fetch its Revoke and Destroy from each other in the same way. See [`kmip`].
+
+pub(crate) mod kmip;
 
 use super::shared_change::shared_change;
 use crate::model::key::Key;

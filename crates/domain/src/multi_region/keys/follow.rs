@@ -148,6 +148,7 @@ pub(super) fn follow(
     date_materials(state, changes, &key.name, view);
     follow_link(state, changes, key, record);
     follow_history(state, key, record);
+    super::disables::kmip::settle_report(state, key, &record.stamp);
     let has_dropped_bytes = follow_import(state, changes, key, record);
 
     let Some(multi_region) = &mut key.multi_region else {

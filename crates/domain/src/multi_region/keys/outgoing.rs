@@ -52,7 +52,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
             linked.enabled &= !key.link().is_some_and(|link| link.is_disable_pending);
             linked
         }),
-        kmip: key.kmip_object().cloned().map(Box::new),
+        kmip: key.recorded_kmip_object().map(Box::new),
         is_adopted: state.adoption(&key.name).is_some(),
         history: if key.shares_settings() {
             key.history().cloned()

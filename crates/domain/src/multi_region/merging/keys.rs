@@ -37,6 +37,7 @@ pub(crate) fn with_own_edits<'a>(
     key.set_history(Some(history.clone()));
     if let Some((copy, object)) = key.kmip.as_mut().zip(record.kmip.as_deref()) {
         copy.object.clone_from(object);
+        copy.reported = None;
     }
     if let Some((link, linked)) = key.link_mut().zip(record.linked.as_deref()) {
         link.aliases.clone_from(&linked.aliases);
@@ -112,9 +113,10 @@ pub(crate) fn write_settings(
         )));
     }
 
-    if let Some(changed) = std::mem::replace(&mut key.kmip, held.kmip.clone()) {
-        changed.object.check_limits()?;
-        set_object(&mut key, &changed.object);
+    if let Some(object) = key.recorded_kmip_object() {
+        object.check_limits()?;
+        key.kmip.clone_from(&held.kmip);
+        set_object(&mut key, &object);
     }
     if let Some((before, after)) = held.link().zip(key.link())
         && !state.is_partner_copy(held)

@@ -6,8 +6,8 @@ use crate::simulation::seeds;
 use kms_domain::model::backup::{RecordBackupProgress, RequireBackup};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipObject, KmipRevocation,
-    ReplicateKmipObject,
+    ChangeKmipObject, CreateKmipObject, DisableKmipCopy, KmipAttribute, KmipContent, KmipObject,
+    KmipRevocation, ReplicateKmipObject,
 };
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, KeyId, KmipObjectType, KmipState, Timestamp};
@@ -279,4 +279,105 @@ fn reactivation_is_not_a_revocation() {
         ..before.clone()
     };
     assert!(revoked.revokes(&before) && !before.revokes(&revoked));
+}
+
+/// Returns three regions that all have an Active object, whose primary is in region 0.
+fn replicated_object() -> (World, KeyName) {
+    let mut world = council(1, 3, NetworkQuality::RELIABLE);
+    let name = create(&mut world, 0, "master").unwrap();
+    world.converge();
+    set_state(&mut world, 0, name, KmipState::Active).unwrap();
+    world.converge();
+    (world, name)
+}
+
+fn state_in(world: &World, here: usize, name: KeyName) -> KmipState {
+    world.regions[here].state.kmip_object(&name).unwrap().1.state
+}
+
+fn first_report(world: &World, from: usize, to: usize) -> Option<DisableKmipCopy> {
+    world.regions[from]
+        .state
+        .kmip_disables(&world.regions[to].name, None)
+        .next()
+}
+
+fn apply_report(world: &mut World, here: usize, report: &DisableKmipCopy) {
+    world
+        .propose_now(here, Command::DisableKmipCopy(Box::new(report.clone())))
+        .unwrap();
+}
+
+#[test]
+fn reported_destroy_outlasts_older_records_but_not_a_recovery() {
+    let (mut world, name) = replicated_object();
+    let have_same_checksum = |world: &World| {
+        let checksum = |here: usize, there: usize| {
+            world.regions[here]
+                .state
+                .kmip_disables_checksum(&world.regions[there].name)
+        };
+        checksum(1, 2) == checksum(2, 1)
+    };
+
+    set_state(&mut world, 0, name, KmipState::Deactivated).unwrap();
+    let older = world.regions[0].state.clone();
+    set_state(&mut world, 0, name, KmipState::Destroyed).unwrap();
+    world.deliver_due(0, 1);
+    assert!(!have_same_checksum(&world));
+
+    let report = first_report(&world, 1, 2).unwrap();
+    assert!(
+        world.regions[2]
+            .state
+            .lacks_kmip_disable(&world.regions[1].name, &report)
+    );
+    apply_report(&mut world, 2, &report);
+    assert!(
+        !world.regions[2]
+            .state
+            .lacks_kmip_disable(&world.regions[1].name, &report)
+    );
+
+    world.ship_one(&older, 0, 2, name.into());
+    world.settle_network();
+    assert_eq!(first_report(&world, 2, 1).unwrap().state, KmipState::Deactivated);
+    assert_eq!(state_in(&world, 2, name), KmipState::Destroyed);
+
+    world.propose_now(0, Command::RecoverKmipObject(name)).unwrap();
+    world.converge();
+    apply_report(&mut world, 2, &report);
+    assert_eq!(state_in(&world, 2, name), KmipState::Deactivated);
+    assert!(have_same_checksum(&world));
+    world.assert_logs_replay();
+}
+
+#[test]
+fn false_report_erases_nothing_even_after_a_failover() {
+    let (mut world, name) = replicated_object();
+    let key = world.regions[0].state.key(&name).unwrap();
+    let mut stamp = key.multi_region.as_ref().unwrap().stamp();
+    stamp.shared_revision = u64::MAX;
+    let report = DisableKmipCopy {
+        key: name,
+        stamp,
+        state: KmipState::Destroyed,
+    };
+
+    for here in 0..3 {
+        apply_report(&mut world, here, &report);
+    }
+    assert_eq!(state_in(&world, 0, name), KmipState::Active);
+    assert_eq!(first_report(&world, 2, 1), None);
+
+    pass_days(&mut world, 90);
+    fail_over(&mut world);
+    for here in [1, 2] {
+        assert_eq!(state_in(&world, here, name), KmipState::Destroyed);
+        assert!(set_state(&mut world, here, name, KmipState::Destroyed).is_err());
+        assert!(world.regions[here].state.key(&name).unwrap().deletion.is_none());
+
+        world.propose_now(here, Command::RecoverKmipObject(name)).unwrap();
+        assert_eq!(state_in(&world, here, name), KmipState::Active);
+    }
 }

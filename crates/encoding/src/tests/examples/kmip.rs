@@ -2,8 +2,8 @@
 
 use super::*;
 use kms_domain::model::kmip::{
-    ChangeKmipObject, CreateKmipObject, KmipAttribute, KmipContent, KmipCopy, KmipObject, KmipRevocation,
-    ReplicateKmipObject,
+    ChangeKmipObject, CreateKmipObject, DisableKmipCopy, KmipAttribute, KmipContent, KmipCopy, KmipObject,
+    KmipRevocation, ReplicateKmipObject,
 };
 use kms_domain::model::kmip_regions::{
     AccountScope, KmipCoverage, KmipRegion, KmipReservation, RecordKmipCoverage, ReserveKmipChange,
@@ -43,7 +43,7 @@ fn object() -> KmipObject {
     }
 }
 
-pub(super) fn commands() -> [(&'static str, Command); 7] {
+pub(super) fn commands() -> [(&'static str, Command); 8] {
     let create = CreateKmipObject {
         name: key(),
         object: object(),
@@ -80,6 +80,11 @@ pub(super) fn commands() -> [(&'static str, Command); 7] {
         incarnation: incarnation(),
         reservation: reservation(),
     };
+    let disable = DisableKmipCopy {
+        key: key(),
+        stamp: stamp(),
+        state: KmipState::Destroyed,
+    };
     [
         ("import-kmip-object", Command::CreateKmipObject(Box::new(import))),
         (
@@ -94,6 +99,7 @@ pub(super) fn commands() -> [(&'static str, Command); 7] {
         ("change-kmip-object", Command::ChangeKmipObject(Box::new(change))),
         ("replicate-kmip-object", Command::ReplicateKmipObject(replicate)),
         ("recover-kmip-object", Command::RecoverKmipObject(key())),
+        ("disable-kmip-copy", Command::DisableKmipCopy(Box::new(disable))),
     ]
 }
 
@@ -105,6 +111,7 @@ pub(super) fn row() -> Row {
         kmip: Some(Box::new(KmipCopy {
             object: object(),
             copies_needed: 1,
+            reported: None,
         })),
         ..key_row()
     }))

@@ -26,7 +26,7 @@ impl Invariant for KmipObjectsAreSafe {
 }
 
 fn problem(entry: &AppliedEntry<'_>, before: Option<&Key>, key: &Key) -> Option<&'static str> {
-    let object = key.kmip_object()?;
+    let object = key.recorded_kmip_object()?;
     let state = &entry.here.state;
     let is_released = |key: &Key| key.kmip.as_ref().is_some_and(|copy| copy.copies_needed == 0);
     let was_released = before.is_some_and(is_released);
@@ -74,6 +74,7 @@ const fn may_change_objects(command: &Command) -> bool {
             | Command::ChangeKmipObject(_)
             | Command::ReplicateKmipObject(_)
             | Command::RecoverKmipObject(_)
+            | Command::DisableKmipCopy(_)
             | Command::AcceptShipment(_)
             | Command::NoteReceipt(_)
             | Command::Pulse(_)

@@ -107,7 +107,10 @@ fn waits_as_successor(before: &Key, after: &Key) -> bool {
 }
 
 fn follows_kmip_object(before: &Key, after: &Key) -> bool {
-    let is_destroyed = |key: &Key| key.kmip_object().is_some_and(|object| object.is_destroyed());
+    let is_destroyed = |key: &Key| {
+        key.recorded_kmip_object()
+            .is_some_and(|object| object.is_destroyed())
+    };
     match (is_destroyed(before), is_destroyed(after)) {
         // A primary that merges a returned Destroy waits for its replicas.
         (false, true) if after.has_replicas() => after
