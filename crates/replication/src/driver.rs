@@ -13,6 +13,7 @@ mod break_glass;
 mod catch_up;
 mod connection;
 pub(crate) mod council;
+pub(crate) mod disables;
 mod heartbeat;
 mod hpke_key;
 pub(crate) mod kmip_reservations;

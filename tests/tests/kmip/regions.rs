@@ -41,6 +41,16 @@ async fn register(user: &User<'_>, region: &str, byte: u8, text: &str) -> anyhow
     .await
 }
 
+/// Waits until a region's own copy of an object is in this state.
+async fn wait_for_state(cluster: &TestCluster, region: &str, id: &str, state: &str) -> anyhow::Result<()> {
+    until(state, SETTLED, || async {
+        let shown = cluster.kmsctl(&["--context", region, "--output", "json", "kmip", "show", id])?;
+        anyhow::ensure!(shown.contains(&format!("{state:?}")), "{shown}");
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn databases_start_and_rotate_with_any_one_region_down() -> anyhow::Result<()> {
     let (cluster, _links) = start_council("kmip-outages").await?;
@@ -75,15 +85,30 @@ async fn databases_start_and_rotate_with_any_one_region_down() -> anyhow::Result
     Ok(())
 }
 
-/// The third region misses a key, and starts after the key's primary has died.
+/// The third region misses a key, a Revoke and a Destroy, and starts after their primary has died.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lagging_region_completes_its_lists_unless_copies_are_too_few() -> anyhow::Result<()> {
     let (cluster, _links) = start_council("kmip-merge").await?;
     let (user, mixed) = (User::add(&cluster, "mysql")?, User::add(&cluster, "mixed")?);
     let first = register(&user, REGION, 1, "first").await?;
     let shared = register(&mixed, REGION, 1, "shared").await?;
+    let retiring = User::add(&cluster, "retiring")?;
+    let revoked = register(&retiring, REGION, 4, "revoked").await?;
+    let destroyed = register(&retiring, REGION, 5, "destroyed").await?;
+    for id in [&revoked, &destroyed] {
+        wait_for_state(&cluster, THIRD, id, "PreActive").await?;
+    }
     wait_for_coverage(&cluster).await?;
     cluster.kill_all(&cluster.nodes_of(THIRD))?;
+
+    let client = &mut retiring.connect(REGION).await?;
+    client.call(on(&revoked, Activate, [])).await?;
+    client.call(on(&revoked, Revoke, [revocation_reason(5)])).await?;
+    client.call(on(&destroyed, Destroy, [])).await?;
+    for (id, state) in [(&revoked, "Deactivated"), (&destroyed, "Destroyed")] {
+        wait_for_state(&cluster, SECOND, id, state).await?;
+    }
+
     let missed = register(&user, REGION, 2, "missed").await?;
     cluster.kmsctl(&[
         "--context",
@@ -98,6 +123,12 @@ async fn lagging_region_completes_its_lists_unless_copies_are_too_few() -> anyho
     cluster.kill_all(&cluster.nodes_of(REGION))?;
     cluster.start(&cluster.nodes_of(THIRD)[0])?;
     cluster.region_ready(THIRD).await?;
+
+    for (id, state) in [(&revoked, "Deactivated"), (&destroyed, "Destroyed")] {
+        wait_for_state(&cluster, THIRD, id, state).await?;
+    }
+    let client = &mut retiring.connect(THIRD).await?;
+    refused(client, on(&destroyed, Get, []), Reason::ItemNotFound, "destroyed").await?;
 
     register(&user, THIRD, 3, "last").await?;
     let client = &mut user.connect(THIRD).await?;

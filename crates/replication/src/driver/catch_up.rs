@@ -15,7 +15,7 @@ use tonic::Code;
 
 use super::connection::client;
 use super::heartbeat::problem_with;
-use super::{Handle, Shared, partners};
+use super::{Handle, Shared, disables, partners};
 
 /// Time limit for waiting for peers, from the moment this region has a quorum.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
@@ -139,37 +139,35 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
     let mut client = client(peer, endpoint, shared.dial.as_ref()).ok()?;
     let own = Arc::clone(shared.region.state().region()?);
     let is_partner = shared.partners.contains(&peer.name);
-    let mut request = pb::GreetRequest {
-        incarnation: own.incarnation.0.to_vec(),
-        ..Default::default()
-    };
+    let mut cursor = disables::Cursor::default();
 
     let mut responded_at = Instant::now();
     while !is_partner || responded_at.elapsed() < CATCH_UP_MAX {
         // This region's reports make the partner queue records, so they must be finished before it counts those.
         let before = shared.region.state();
-        let reply = timeout(shared.limits.heartbeat_timeout, client.greet(request.clone()))
+        let request = pb::GreetRequest {
+            incarnation: own.incarnation.0.to_vec(),
+            ..cursor.request(&before, &peer.name)
+        };
+        let reply = timeout(shared.limits.heartbeat_timeout, client.greet(request))
             .await
             .ok()?;
 
         match reply {
             // Regions ship nothing to an incarnation that they have not pinned.
             Ok(response) if problem_with(response.get_ref(), &own, peer).is_some() => return None,
-            Ok(response) if !is_partner => {
-                if !is_behind(&before, response.get_ref()) {
-                    return Some(());
-                }
-            }
             Ok(response) => {
                 responded_at = Instant::now();
                 let response = response.get_ref();
                 let is_current = partners::follow(shared, peer, response, true).await;
                 if is_current {
-                    request.disables_after = partners::next_cursor(response);
-                    let has_caught_up = request.disables_after.is_none()
-                        && !is_behind(&before, response)
-                        && !before.awaits_successor(&peer.name);
-                    if has_caught_up {
+                    cursor.advance(response);
+                    if !disables::is_last_page(response) {
+                        continue;
+                    }
+
+                    let awaits_partner = is_partner && before.awaits_successor(&peer.name);
+                    if !is_behind(&before, response) && !awaits_partner {
                         return Some(());
                     }
                 }

@@ -21,7 +21,7 @@ use tonic::{Code, Response};
 
 use super::connection::{Connections, call_with_timeout};
 use super::kmip_search::record_coverage;
-use super::{Shared, partners};
+use super::{Shared, disables, partners};
 use crate::ReplicationError;
 use crate::endpoints::signed_own;
 use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
@@ -185,8 +185,8 @@ struct HeartbeatTask {
     /// The pinned incarnation that `known` refers to.
     incarnation: Option<Incarnation>,
     log_position: PeerLogPosition,
-    /// The cursor for the next page of a stand-in partner's pending disables.
-    disables_after: Option<pb::KeyName>,
+    /// The cursor for the next page of the region's disables.
+    disables: disables::Cursor,
 }
 
 impl HeartbeatTask {
@@ -209,7 +209,7 @@ impl HeartbeatTask {
             connections: Connections::default(),
             known,
             incarnation: None,
-            disables_after: None,
+            disables: disables::Cursor::default(),
         }
     }
 
@@ -237,7 +237,7 @@ impl HeartbeatTask {
             if is_due {
                 last = Some(Instant::now());
                 last_published = published;
-                self.exchange(&state, &own, &peer, leads, is_partner).await;
+                self.exchange(&state, &own, &peer, leads).await;
             }
 
             tokio::time::sleep(leading).await;
@@ -249,14 +249,7 @@ impl HeartbeatTask {
     }
 
     /// Sends one heartbeat and acts on the response.
-    async fn exchange(
-        &mut self,
-        state: &State,
-        own: &Region,
-        peer: &PeerRegion,
-        leads: bool,
-        is_partner: bool,
-    ) {
+    async fn exchange(&mut self, state: &State, own: &Region, peer: &PeerRegion, leads: bool) {
         let sent_at = (self.shared.clock)();
         let response = self.send_heartbeat(peer, own).await;
 
@@ -277,10 +270,8 @@ impl HeartbeatTask {
         if let Some(response) = received
             && self.known.problem.is_none()
         {
-            if is_partner {
-                partners::follow(&self.shared, peer, &response, leads).await;
-                self.disables_after = partners::next_cursor(&response);
-            }
+            partners::follow(&self.shared, peer, &response, leads).await;
+            self.disables.advance(&response);
             if leads && state.shares_with(peer) {
                 record_coverage(&self.shared, peer, &response, sent_at).await;
             }
@@ -303,9 +294,8 @@ impl HeartbeatTask {
             incarnation: own.incarnation.0.to_vec(),
             known_incarnation: known.map(|_| peer.incarnation.0.to_vec()).unwrap_or_default(),
             known_position: known.cloned(),
-            disables_after: self.disables_after.take(),
             endpoints: signed_own(&self.shared.region.state(), self.shared.key_ring.as_ref()),
-            ..Default::default()
+            ..self.disables.request(&self.shared.region.state(), &peer.name)
         };
         let connection = self.connections.connect(peer, &self.shared)?;
         let client = connection.client.clone();

@@ -5,27 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use kms_domain::State;
 use kms_domain::feature_level::{PEER_BLOCKS_LEVEL, SHARED_REVOCATIONS_LEVEL};
-use kms_domain::model::command::DisableLinkedKey;
 use kms_domain::model::key::KeyName;
-use kms_domain::model::multi_region::{RecordId, SharedDisable};
+use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::{RegionName, Timestamp};
-use kms_domain::{Command, State};
+use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;
 
 use super::catch_up::is_behind;
-use super::council::propose;
-use super::{Handle, Shared, break_glass};
-use crate::key_name::{decode_key_name, encode_key_name};
+use super::{Handle, Shared, break_glass, disables};
 use crate::local_region::LocalRegion;
 use crate::recovery::peer_log_positions::PeerLogPosition;
-
-const DISABLES_PER_PAGE: usize = 32;
-
-/// How far a reported disable may lie in the future. This tolerates wrong clocks, but always leaves room for a later one.
-const DISABLE_AHEAD_DAYS_MAX: u32 = 36_500;
 
 /// How long a partner's blocks or disables may be missing before status reports it.
 const LAG_MAX: Duration = Duration::from_secs(15);
@@ -196,67 +188,35 @@ impl Handle {
             blocks_checksum: state.blocks_checksum(),
             aliases_checksum: state.aliases_checksum(None),
             aliases: super::peer_aliases::page(state, request),
-            disables: state
-                .pending_disables(peer, decode_key_name(request.disables_after.as_ref()))
-                .take(DISABLES_PER_PAGE)
-                .map(|(key, disables)| pb::PendingDisable {
-                    key: Some(encode_key_name(&key)),
-                    times: disables
-                        .iter()
-                        .map(|disable| (disable.region.to_string(), disable.at.0))
-                        .collect(),
-                })
-                .collect(),
+            disables: disables::linked_page(state, peer, request),
         })
     }
 }
 
-/// Returns the cursor for the page of pending disables after this response, if there may be one.
-pub(super) fn next_cursor(response: &pb::GreetResponse) -> Option<pb::KeyName> {
-    response
-        .revocations
-        .as_ref()?
-        .disables
-        .get(DISABLES_PER_PAGE - 1)?
-        .key
-        .clone()
-}
-
-/// Processes a partner's heartbeat response, and proposes the disables in it if `proposes` is set. Returns whether this
-/// region now has the blocks and disables that the response shows.
+/// Processes a peer's heartbeat response, and proposes the disables in it if `proposes` is set. Returns
+/// whether this region now has the blocks and disables that the response shows.
 pub(super) async fn follow(
     shared: &Shared,
     peer: &PeerRegion,
     response: &pb::GreetResponse,
     proposes: bool,
 ) -> bool {
-    let mut is_current = break_glass::examine(shared, peer, response).await.is_ok();
+    let mut is_current = disables::follow(shared, &peer.name, response, proposes).await;
+    if !shared.partners.contains(&peer.name) {
+        return is_current;
+    }
+
+    is_current &= break_glass::examine(shared, peer, response).await.is_ok();
 
     let state = shared.region.state();
     if let Some(revocations) = &response.revocations {
         is_current &= !state.has_level(PEER_BLOCKS_LEVEL)
             || state.has_copies_of_blocks(peer, revocations.blocks_checksum);
-
-        let latest = (shared.clock)().plus_days(DISABLE_AHEAD_DAYS_MAX);
-        let missing: Vec<DisableLinkedKey> = revocations
-            .disables
-            .iter()
-            .filter_map(decode_disable)
-            .filter(|command| command.reported.iter().all(|disable| disable.at <= latest))
-            .filter(|command| state.lacks_disable(&peer.name, &command.key, &command.reported))
-            .collect();
-        if !missing.is_empty() {
-            if proposes {
-                is_current &= disable(shared, &peer.name, missing).await;
-            } else {
-                is_current = false;
-            }
-        }
     }
 
     let has_made_up = is_current
         && shared.partners.update(&peer.name, |partner| partner.is_unchecked) == Some(true)
-        && next_cursor(response).is_none()
+        && disables::is_last_page(response)
         && !is_behind(&state, response)
         && !state.awaits_successor(&peer.name);
     shared.partners.update(&peer.name, |partner| {
@@ -270,31 +230,4 @@ pub(super) async fn follow(
         partner.lagging_since = (!is_current).then(|| partner.lagging_since.unwrap_or_else(Instant::now));
     });
     is_current
-}
-
-fn decode_disable(pending: &pb::PendingDisable) -> Option<DisableLinkedKey> {
-    let reported = pending.times.iter().map(|(region, at)| {
-        Some(SharedDisable {
-            region: region.parse().ok()?,
-            at: Timestamp(*at),
-        })
-    });
-    Some(DisableLinkedKey {
-        key: decode_key_name(pending.key.as_ref())?,
-        reported: reported.collect::<Option<_>>()?,
-    })
-}
-
-/// Returns whether all keys were disabled.
-async fn disable(shared: &Shared, partner: &RegionName, commands: Vec<DisableLinkedKey>) -> bool {
-    for command in commands {
-        let key = command.key;
-        let command = Command::DisableLinkedKey(command);
-        if let Err(error) = propose(shared, command, Instant::now() + shared.limits.region_timeout).await {
-            tracing::warn!(%partner, %key, %error, "failed to disable a linked key that the partner has disabled");
-            return false;
-        }
-        tracing::info!(%partner, %key, "disabled a linked key that the partner has disabled");
-    }
-    true
 }

@@ -14,6 +14,7 @@ use tonic::{Request, Status};
 
 use super::Receiver;
 use crate::calling_region::pinned_region;
+use crate::driver::disables::kmip_page;
 use crate::key_name::decode_key_name;
 use crate::kmip_messages::encode_own;
 use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
@@ -73,6 +74,7 @@ impl Receiver {
             kmip_matches,
             revocation_lists: missing_revocation_lists(&state, message),
             kmip_coverage,
+            kmip_disables: kmip_page(&state, &peer.name, message),
             revocations: self
                 .driver
                 .as_ref()
