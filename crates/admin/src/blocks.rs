@@ -7,6 +7,7 @@ use kms_authz::Authorized;
 use kms_authz::key_policy::find_principal;
 use kms_domain::feature_level::SHARED_REVOCATIONS_LEVEL;
 use kms_domain::model::identity::{Block, IdentityId};
+use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
@@ -79,11 +80,15 @@ impl AdminCall {
                 return Ok(AuthorizedChange::new(allowed, Command::LiftBlocks(of)));
             }
             if state.block(&of).is_none()
-                && let Some(partner) = self
-                    .config
-                    .stand_in_partners()
-                    .find(|partner| state.is_blocked(of, Some(partner)))
+                && let Some(copy) = self.copied_blocks(state).find(|copy| copy.block.of == of)
             {
+                let partner = &copy.region;
+                if state.peer(partner).is_none() {
+                    return Err(KmsError::NotFound(format!(
+                        "{of} was blocked in {partner}, which is no longer paired: pass --lift-partners"
+                    ))
+                    .into());
+                }
                 return Err(KmsError::NotFound(format!(
                     "{of} is not blocked in this region, but in its stand-in partner {partner}: remove the block there, or \
                      pass --lift-partners, which needs feature level {SHARED_REVOCATIONS_LEVEL}"
@@ -113,19 +118,27 @@ impl AdminCall {
                 since: Some(time(block.since)),
                 partner,
             };
-            let copies = self
-                .config
-                .stand_in_partners()
-                .flat_map(|partner| state.peer_blocks(partner));
             Ok(v1::ListBlocksResponse {
                 blocks: state.blocks().map(|block| describe(block, None)).collect(),
-                partner_blocks: copies
-                    .filter(|copy| !copy.is_lifted && state.block(&copy.block.of).is_none())
+                partner_blocks: self
+                    .copied_blocks(state)
+                    .filter(|copy| state.block(&copy.block.of).is_none())
                     .map(|copy| describe(&copy.block, Some(copy.region.to_string())))
                     .collect(),
             })
         })
         .await
+    }
+
+    /// The blocks of stand-in partners and of unpaired regions that no operator has lifted here.
+    fn copied_blocks<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a PeerBlock> {
+        self.config
+            .stand_in_partners()
+            .filter(|partner| state.peer(partner).is_some())
+            .flat_map(|partner| state.peer_blocks(partner))
+            .chain(state.blocks_of_unpaired_regions())
+            .map(|copy| &**copy)
+            .filter(|copy| !copy.is_lifted)
     }
 }
 

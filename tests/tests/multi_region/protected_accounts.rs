@@ -538,6 +538,10 @@ async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyh
         .expect(STAND_IN, "Decrypt", ciphertext.clone(), "Plaintext")
         .await?;
 
+    sites.kmsctl(&format!("-c {LOST} blocks add {ACCOUNT} --reason INC-4211"))?;
+    let list_copies = format!("-c {SUCCESSOR} blocks list");
+    sites.prints(&list_copies, "INC-4211").await?;
+
     sites.kill(LOST)?;
     for line in [
         format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes"),
@@ -548,12 +552,20 @@ async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyh
         sites.prints(&line, "").await?;
     }
     reported(&sites.cluster, "protection_incomplete", "nobody can use").await?;
+    sites.prints(&list_copies, "INC-4211").await?;
+    assert!(sites.call(STAND_IN, "Decrypt", ciphertext.clone()).await.is_err());
 
     sites.replace_owners_node()?;
     sites.cluster.bring_up_region(LOST).await?;
     sites.pair_with_owner().await?;
     sites
         .prints(&format!("-c {SUCCESSOR} council admit {LOST}"), "")
+        .await?;
+    sites
+        .prints(&format!("-c {LOST} blocks list"), "INC-4211")
+        .await?;
+    sites
+        .prints(&format!("-c {LOST} blocks remove {ACCOUNT}"), "")
         .await?;
     sites.expect(OWNER, "Decrypt", ciphertext, "Plaintext").await?;
     sites

@@ -3,6 +3,9 @@
 //! Each region keeps a copy of its blocks in every peer. The peer enforces it only on calls that it serves as that
 //! region's stand-in. The copies also let blocks survive a restore: a restored region is a new incarnation, and
 //! fetches the copies from its earlier incarnations before its fence is lifted.
+//!
+//! The copies of a lost region outlive its unpairing, until an operator lifts them or a recreated region
+//! fetches them.
 
 use super::identity::Block;
 use crate::vocabulary::{Incarnation, RegionName};

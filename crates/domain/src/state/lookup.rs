@@ -387,6 +387,13 @@ impl State {
         self.peer_blocks.range(all).map(|(_, copy)| copy)
     }
 
+    /// The copies of blocks that remain from regions which were lost and then unpaired.
+    pub fn blocks_of_unpaired_regions(&self) -> impl Iterator<Item = &Arc<PeerBlock>> {
+        self.peer_blocks
+            .values()
+            .filter(|copy| self.peer(&copy.region).is_none())
+    }
+
     /// The copies of blocks that a restored peer has yet to fetch: those from its earlier incarnations.
     pub fn former_blocks_of(&self, peer: &PeerRegion) -> impl Iterator<Item = &Arc<PeerBlock>> {
         let copies = self.peer_blocks(&peer.name);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kms_crypto::region::{BlockCopyKey, RegionIncarnation};
 use kms_crypto::wrap::MacKeys;
 use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
-use kms_domain::limits::{BLOCKS_PER_COMMAND_MAX, PEER_BLOCKS_MAX};
+use kms_domain::limits::{BLOCKS_MAX, BLOCKS_PER_COMMAND_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
 use kms_domain::model::command::RestoreBlocks;
 use kms_domain::model::identity::Block;
 use kms_domain::model::rows::{PeerRegion, Region};
@@ -148,8 +148,9 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
     let mut request = route.copy_blocks_request();
     let (mut client, mut held) = list_copies(shared, peer, &request).await?;
 
+    let trusts_peer = accepts_unverified(shared, &own, peer);
     for _ in 0..REQUESTS_MAX {
-        restore(shared, &own, &key, &held.former).await?;
+        restore(shared, &own, &key, &held.former, trusts_peer).await?;
 
         // Read after the listing, so that a block that another node has just copied is not mistaken for a
         // removed one.
@@ -223,12 +224,23 @@ async fn list_copies(
     call_any(shared, peer, list).await
 }
 
-/// Enforces the copies from earlier incarnations whose tags verify.
+/// Whether this region accepts returned blocks from `peer` although their tags do not verify.
+///
+/// A recreated region lacks the MAC key of its predecessor. It believes a stand-in partner, which can add
+/// blocks anyway. It believes other peers only while it has no keys whose use they could stop.
+fn accepts_unverified(shared: &Shared, own: &Region, peer: &PeerRegion) -> bool {
+    let is_restored = own.as_of.is_some();
+    let is_empty = shared.region.state().keys().next().is_none();
+    !is_restored && (is_empty || shared.partners.contains(&peer.name))
+}
+
+/// Enforces the copies from earlier incarnations whose tags verify, or all of them if `trusts_peer` is set.
 async fn restore(
     shared: &Shared,
     own: &Region,
     key: &BlockCopyKey,
     former: &[pb::BlockCopy],
+    trusts_peer: bool,
 ) -> Result<(), ReplicationError> {
     let authentic = |sent: &pb::BlockCopy| {
         let copy = decode_copy(&own.name, sent).filter(|copy| copy.incarnation != own.incarnation)?;
@@ -236,7 +248,9 @@ async fn restore(
             region: copy.region,
             incarnation: copy.incarnation,
         };
-        key.verify(&owner, &sent.row, &copy.tag).then_some(copy.block)
+        let fits = copy.block.reason.len() + copy.block.operator.len() <= PEER_BLOCK_TEXT_BYTES_MAX;
+        let is_accepted = (trusts_peer && fits) || key.verify(&owner, &sent.row, &copy.tag);
+        is_accepted.then_some(copy.block)
     };
 
     if former.len() > BLOCKS_PER_COMMAND_MAX {
@@ -259,10 +273,16 @@ async fn restore(
     }
 
     let count = blocks.len();
+    if trusts_peer && state.blocks().len() + count > BLOCKS_MAX {
+        return Err(ReplicationError::InvalidResponse(
+            "the returned blocks do not fit into this region's deny list",
+        ));
+    }
+
     let command = Command::RestoreBlocks(RestoreBlocks { blocks });
     let restored = propose(shared, command, Instant::now() + shared.limits.region_timeout).await;
     restored.map_err(|error| ReplicationError::Region(error.to_string()))?;
-    tracing::warn!(count, "recovered deny list entries from before the restore");
+    tracing::warn!(count, "recovered deny list entries of an earlier incarnation");
     Ok(())
 }
 

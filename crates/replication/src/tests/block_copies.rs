@@ -1,15 +1,16 @@
-//! A peer stores a copy of a region's blocks. It cannot forge blocks, and a rollback of the region does not
-//! delete them.
+//! A peer stores a copy of a region's blocks. It cannot forge blocks for a region that has keys, and a
+//! rollback of the region does not delete them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::Command;
-use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use kms_domain::feature_level::{KEPT_REVOCATIONS_LEVEL, PEER_BLOCKS_LEVEL};
 use kms_domain::model::command::{RaiseFeatureLevel, UpdatePeerBlocks};
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::model::peer_blocks::PeerBlock;
+use kms_domain::model::recovery::Loss;
 use kms_domain::vocabulary::Timestamp;
+use kms_domain::{Command, Row, State};
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 
@@ -78,6 +79,7 @@ async fn forged_copy_is_discarded_and_not_enforced() {
     }))
     .unwrap();
     let handle = connect(&restored, &peer).await;
+    restored.replicate(1, &peer);
     assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
     assert_eq!(
         (restored.state().blocks().len(), copies(&peer, &restored)),
@@ -122,4 +124,56 @@ async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
     );
     assert_eq!(copies(&peer, &source), 299);
     handle.shutdown().await;
+}
+
+#[tokio::test]
+async fn blocks_of_a_lost_region_outlive_unpairing_and_return() {
+    for (level, is_lost, is_kept) in [
+        (KEPT_REVOCATIONS_LEVEL, true, true),
+        (KEPT_REVOCATIONS_LEVEL, false, false),
+        (KEPT_REVOCATIONS_LEVEL - 1, true, false),
+    ] {
+        let former = region("us-east-1");
+        let name = former.row().name.clone();
+        let peer = region("eu-west-1");
+        peer.apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
+            .unwrap();
+
+        let handle = connect(&former, &peer).await;
+        for account in 1..=2 {
+            former.create_account(account);
+            former
+                .apply(Command::BlockIdentity(Box::new(block(account))))
+                .unwrap();
+        }
+        assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
+        handle.shutdown().await;
+
+        let loss = Loss {
+            region: name.clone(),
+            resolutions: vec![2],
+            is_lost,
+            was_restored: false,
+        };
+        let (state, index) = peer.disks();
+        peer.run_on((
+            State::from_rows(state.rows().chain([Row::Loss(Arc::new(loss))])),
+            index,
+        ));
+        peer.apply(Command::UnpairRegion(name.clone())).unwrap();
+        assert_eq!(peer.state().is_blocked(block(1).of, Some(&name)), is_kept);
+
+        peer.apply(Command::LiftBlocks(block(2).of)).unwrap();
+        assert_eq!(
+            peer.state().blocks_of_unpaired_regions().count(),
+            usize::from(is_kept)
+        );
+
+        let recreated = region("us-east-1");
+        let handle = connect(&recreated, &peer).await;
+        assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
+        assert_eq!(recreated.state().block(&block(1).of).is_some(), is_kept);
+        assert!(recreated.state().block(&block(2).of).is_none());
+        handle.shutdown().await;
+    }
 }

@@ -50,11 +50,16 @@ pub(crate) fn unblock(state: &State, of: &IdentityId) -> Outcome {
 }
 
 /// Removes this region's block, if there is one, and lifts the copies of the peers' blocks. The copies remain, because
-/// the peers would otherwise send them again.
+/// the peers would otherwise send them again. Those of unpaired regions are removed.
 pub(crate) fn lift(state: &State, of: &IdentityId) -> Outcome {
     let mut changes = Changes::none();
     changes.remove(RowKey::Block(*of));
     for copy in state.peer_blocks.values().filter(|copy| copy.block.of == *of) {
+        if state.peer(&copy.region).is_none() {
+            changes.remove(RowKey::PeerBlock(copy.region.clone(), copy.tag));
+            continue;
+        }
+
         changes.put(Row::PeerBlock(Arc::new(PeerBlock {
             is_lifted: true,
             ..PeerBlock::clone(copy)

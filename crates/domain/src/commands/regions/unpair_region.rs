@@ -1,6 +1,7 @@
 //! Removes a peer on which nothing in this region depends.
 
 use crate::commands::Outcome;
+use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
 use crate::model::rows::RowKey;
@@ -9,6 +10,8 @@ use crate::{Changes, KmsError, Proposal, Reply, State};
 
 /// Removes the peer, its outbox entries, its published endpoints and the copies of its blocks. Does nothing
 /// if it is not paired. If it is paired again later, it receives all identities again.
+///
+/// The blocks of a lost peer stay, because its keys and its callers have moved to the remaining regions.
 pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> Outcome {
     let mut changes = Changes::none();
     if state.peer(peer).is_none() {
@@ -22,9 +25,15 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     for copy in state.peer_aliases(peer) {
         changes.remove(RowKey::PeerAlias(peer.clone(), copy.account, copy.alias.clone()));
     }
+
+    let leaves_keys = state.is_lost(peer) || state.protected_key_regions().any(|(owner, _)| owner == peer);
+    let keeps_blocks = leaves_keys && state.has_level(KEPT_REVOCATIONS_LEVEL);
     for copy in state.peer_blocks(peer) {
-        changes.remove(RowKey::PeerBlock(peer.clone(), copy.tag));
+        if copy.is_lifted || !keeps_blocks {
+            changes.remove(RowKey::PeerBlock(peer.clone(), copy.tag));
+        }
     }
+
     if state.published_endpoints(peer).is_some() {
         changes.remove(RowKey::Endpoints(peer.clone()));
     }
