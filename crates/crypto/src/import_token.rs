@@ -107,6 +107,7 @@ mod tests {
             alias_revision: 0,
             fenced: false,
             rollback_reporters: Default::default(),
+            dismissed_by: None,
             as_of: None,
             restored_at: None,
             backup_required: false,

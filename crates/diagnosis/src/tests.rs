@@ -368,6 +368,20 @@ fn rolled_back_region_is_never_told_to_unfence() {
 }
 
 #[test]
+fn dismissed_region_is_told_why_it_is_fenced() {
+    let mut world = World::healthy();
+    world.restore(US, "DISMISSED");
+
+    let report = world.expect(&[(Kind::Fenced, Failing, US)]);
+    assert!(
+        report.problems[0]
+            .summary
+            .contains("dismissed it while it was lost")
+    );
+    assert!(report.problems[0].commands.is_empty());
+}
+
+#[test]
 fn full_disks_fail_only_without_a_writable_majority() {
     for (full, severity) in [(1, Warning), (2, Failing)] {
         let mut world = World::healthy();

@@ -61,6 +61,7 @@ use crate::forwarding::ForwardingClient;
 use crate::key_ring::KeyRing;
 use crate::limits::Limits;
 use crate::local_region::LocalRegion;
+use crate::recovery::dismissal::DismissalReporters;
 use crate::witness::Witness;
 use board::StatusBoard;
 use heartbeat::Heartbeats;
@@ -101,6 +102,7 @@ pub(crate) struct Shared {
     witness: Option<Arc<dyn Witness>>,
     board: StatusBoard,
     pub(crate) heartbeats: Heartbeats,
+    pub(crate) dismissal_reporters: DismissalReporters,
     partners: Partners,
     pub(crate) forwarding_clients: Mutex<BTreeMap<RegionName, ForwardingClient>>,
     inquiries: Semaphore,
@@ -164,6 +166,7 @@ pub fn start(options: Options) -> Handle {
         witness,
         board: StatusBoard::default(),
         heartbeats: Heartbeats::default(),
+        dismissal_reporters: DismissalReporters::default(),
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
         kmip_searches: Semaphore::new(kmip_search::SEARCHES_AT_ONCE_MAX),
         wakes: Mutex::default(),

@@ -19,7 +19,7 @@ pub(crate) const FORWARDED_PLAINTEXTS_MAX: usize = 512;
 pub(crate) const HPKE_KEY_RESPONSE_BYTES_MAX: usize = 4 << 10;
 
 /// Maximum size of a heartbeat response, in bytes. It can include audit trail heads, pending disables, and the
-/// resolution that replaced the caller's incarnation.
+/// resolutions that replaced or dismissed the caller's incarnation.
 pub(crate) const HEARTBEAT_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum shipments per request that a receiver accepts.

@@ -2,6 +2,7 @@
 //! detection. The rules are in `kms-domain`. See docs/internals/recovery.md.
 
 pub(crate) mod claims;
+pub(crate) mod dismissal;
 mod fence;
 pub(crate) mod peer_log_positions;
 pub(crate) mod preview;

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod block_copies;
+mod dismissal;
 mod endpoints;
 mod fixture;
 mod framing;

@@ -85,6 +85,15 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
     let peers = cluster.kmsctl(&["--context", SUCCESSOR, "region", "peers"])?;
     assert!(!peers.contains(LOST), "{peers}");
 
+    // The old disks turn up again, and the former peers tell the region of its dismissal.
+    cluster.start(&cluster.nodes_of(LOST)[0])?;
+    reported(&cluster, "fenced", "dismissed it while it was lost").await?;
+    let refused = decrypt(&mut any_kms(&cluster, LOST)?, &ciphertext)
+        .await
+        .unwrap_err();
+    assert!(format!("{refused:#}").contains("fenced"), "{refused:#}");
+    cluster.kill_all(&cluster.nodes_of(LOST))?;
+
     bootstrap_empty_region(&cluster).await?;
     run(&cluster, RECREATE, "## 2. Join the other regions").await?;
     run(&cluster, RECREATE, "## 3. Recreate the replicas").await?;

@@ -90,6 +90,11 @@ impl AdminCall {
     /// Describes what a fenced region is waiting for. Returns `None` if it is not fenced or has caught up.
     pub(crate) fn fence_reason(&self, state: &State) -> Option<String> {
         state.region().filter(|region| region.fenced)?;
+        if let Some(resolution) = state.dismissed_by() {
+            return Some(format!(
+                "resolution {resolution} dismissed it from the council while it was lost"
+            ));
+        }
         if let Some(awaits) = state.fence_reason() {
             return Some(awaits.to_string());
         }

@@ -149,6 +149,7 @@ fn identity_rows((kind, rows, rows_max): (&str, usize, usize)) -> v1::IdentityRo
 fn fence_cause(state: &State) -> Option<&'static str> {
     state.region().filter(|region| region.fenced)?;
     Some(match state.fence_reason() {
+        _ if state.dismissed_by().is_some() => "DISMISSED",
         Some(FenceReason::NewIncarnation) => "ROLLED_BACK",
         Some(FenceReason::NoPeers) => "NO_PEERS",
         Some(FenceReason::Readmission) => "NOT_READMITTED",

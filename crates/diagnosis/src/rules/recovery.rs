@@ -160,6 +160,9 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     match cause {
         Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
             .advice("Stop its nodes and put the newest disks back. If those are gone, restore the region."),
+        Some("DISMISSED") => problem("the council dismissed it while it was lost")
+            .runbook("docs/runbooks/abandon-region.md")
+            .advice("It has missed revocations, and cannot rejoin with these disks. Stop its nodes."),
         // A backup from before the pairing has no peers, but the regions that know this one have newer state.
         Some("NO_PEERS") if topology.links_to(region).is_empty() => {
             problem("it was restored, and has no peer from which to catch up")

@@ -449,6 +449,13 @@ pub struct LiftFence {
     pub alone: bool,
 }
 
+/// Fences this region, because the council dismissed it while it was lost.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordDismissal {
+    /// The number of the resolution that dismissed it.
+    pub resolution: u64,
+}
+
 /// Re-creates the replicas of these keys in a region where they were permanently lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemakeReplicas {

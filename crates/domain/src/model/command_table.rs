@@ -157,6 +157,8 @@ macro_rules! every_command {
             6 Keeps LiftFence(LiftFence) { alone } by lift_fence::handle();
             /// Records that a peer has seen a newer state of this region, which indicates a rollback.
             6 Assists NoteDoubt(RegionName) in RegionRef by record_rollback::handle();
+            /// Fences this region, because the council dismissed it while it was lost.
+            14 Assists RecordDismissal(RecordDismissal) { resolution } by record_rollback::dismissal();
             /// Creates, updates or deletes an IAM resource.
             7 Edits PutIamResource(Box<IamResource>) by put_iam_resource::handle();
             /// CreateGrant.

@@ -117,6 +117,8 @@ pub struct Region {
     pub fenced: bool,
     /// The regions that have seen a newer state of this region, which indicates a rollback.
     pub rollback_reporters: BTreeSet<RegionName>,
+    /// The number of the resolution that dismissed this incarnation while it was lost.
+    pub dismissed_by: Option<u64>,
     /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.

@@ -20,7 +20,7 @@ const REFUSALS_AWAITED_MAX: u32 = 3;
 /// Why a region is still fenced. Displays as a message for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceReason {
-    /// The region runs on old copies of its disks, and must be restored as a new incarnation.
+    /// The region runs on old copies of its disks or was dismissed, so only a new incarnation can serve.
     NewIncarnation,
     /// The council has not readmitted the region.
     Readmission,
@@ -110,6 +110,36 @@ impl State {
             incarnation_in(resolution).is_some_and(|other| other.0 != incarnation)
         };
         resolutions.find(is_newer).map(AsRef::as_ref)
+    }
+
+    /// The resolutions that last declared this `incarnation` of `region` lost, and then dismissed it. `None`
+    /// if it is a member, or left the council without being lost.
+    pub fn loss_and_dismissal(
+        &self,
+        region: &RegionName,
+        incarnation: &[u8],
+    ) -> Option<(&Resolution, &Resolution)> {
+        let losses = &self.loss(region)?.resolutions;
+        let (last, member) = self.resolutions.values().rev().find_map(|resolution| {
+            let member = resolution.motion.member(region)?;
+            (member.incarnation.0 == incarnation).then_some((resolution.number, member))
+        })?;
+
+        let dismissal = self.resolution(last + 1)?;
+        let is_replaced = dismissal.motion.member(region).is_some();
+        let has_voted = dismissal.votes.iter().any(|vote| vote.region == *region);
+        if is_replaced || has_voted || !self.was_dismissed_while_lost(member) {
+            return None;
+        }
+
+        let loss = self.resolution(*losses.iter().rfind(|number| **number <= last)?)?;
+        Some((loss, dismissal))
+    }
+
+    /// The number of the resolution that dismissed this region while it was lost, once the region knows of
+    /// it.
+    pub fn dismissed_by(&self) -> Option<u64> {
+        self.region()?.dismissed_by
     }
 
     /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A

@@ -454,6 +454,7 @@ fn region_row() -> Region {
         alias_revision: 12,
         fenced: true,
         rollback_reporters: BTreeSet::new(),
+        dismissed_by: None,
         as_of: None,
         restored_at: None,
         backup_required: false,

@@ -6,10 +6,10 @@ use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
     ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse,
-    PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordLastUses, RemakeReplicas, RenewPeerHpkeKey,
-    ReplicateKey, RequireBackup, RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus,
-    SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource,
-    UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
+    PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses, RemakeReplicas,
+    RenewPeerHpkeKey, ReplicateKey, RequireBackup, RestoreBlocks, RotateKey, ScheduleKeyDeletion,
+    SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes,
+    UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
@@ -55,6 +55,7 @@ sampled! {
     RemakeReplicas { region, keys, incarnation, as_primary }
     JoinCouncil { resolutions }
     LiftFence { alone }
+    RecordDismissal { resolution }
     UpdatePeerBlocks { region, store, discard }
     RestoreBlocks { blocks }
     DisableLinkedKey { key, reported }
@@ -196,7 +197,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 102;
+pub(super) const COMMAND_KINDS: usize = 103;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -304,6 +305,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::AdoptKey(_) => 99,
         Command::RecordReaders(_) => 100,
         Command::DisableKmipCopy(_) => 101,
+        Command::RecordDismissal(_) => 102,
     }
 }
 
@@ -413,6 +415,7 @@ impl Sample for Command {
             99 => Self::AdoptKey(source.draw()),
             100 => Self::RecordReaders(source.draw()),
             101 => Self::DisableKmipCopy(source.draw()),
+            102 => Self::RecordDismissal(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -16,6 +16,7 @@ use tonic::Code;
 use super::connection::client;
 use super::heartbeat::problem_with;
 use super::{Handle, Shared, disables, partners};
+use crate::recovery::dismissal;
 
 /// Time limit for waiting for peers, from the moment this region has a quorum.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
@@ -152,6 +153,9 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
         let reply = timeout(shared.limits.heartbeat_timeout, client.greet(request))
             .await
             .ok()?;
+        if let Ok(response) = &reply {
+            dismissal::follow(shared, &peer.name, response.get_ref()).await;
+        }
 
         match reply {
             // Regions ship nothing to an incarnation that they have not pinned.

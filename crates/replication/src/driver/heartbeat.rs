@@ -26,6 +26,7 @@ use crate::ReplicationError;
 use crate::endpoints::signed_own;
 use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
 use crate::peer_metrics::PeerMetrics;
+use crate::recovery::dismissal;
 use crate::recovery::peer_log_positions::PeerLogPosition;
 use crate::recovery::rollback_detection::{record_rollback_report, replacement_reporters};
 
@@ -253,8 +254,12 @@ impl HeartbeatTask {
         let sent_at = (self.shared.clock)();
         let response = self.send_heartbeat(peer, own).await;
 
+        if let Ok(Some(response)) = &response {
+            dismissal::follow(&self.shared, &peer.name, response).await;
+        }
         if let Ok(Some(response)) = &response
             && leads
+            && response.dismissal.is_none()
             && !response.replaced_by.is_empty()
         {
             let region = self.shared.region.as_ref();
@@ -417,8 +422,15 @@ fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatRes
     }
 }
 
-/// Returns a message for operators if either region has pinned an outdated incarnation of the other.
+/// Returns a message for operators if either region has not pinned the current incarnation of the other.
 pub(super) fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
+    if response.dismissal.is_some() && response.caller_incarnation != own.incarnation.0 {
+        return Some(format!(
+            "{} has dismissed this region from the council and unpaired it: stop this region's nodes",
+            peer.name
+        ));
+    }
+
     let incarnation = response
         .responder
         .as_ref()

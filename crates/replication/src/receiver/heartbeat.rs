@@ -17,6 +17,7 @@ use crate::calling_region::pinned_region;
 use crate::driver::disables::kmip_page;
 use crate::key_name::decode_key_name;
 use crate::kmip_messages::encode_own;
+use crate::recovery::dismissal;
 use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
 use crate::{ReplicationError, endpoints};
 
@@ -34,9 +35,16 @@ impl Receiver {
         let deadline = Instant::now() + self.limits.heartbeat_timeout / 2;
         let index_before = self.region.applied_index();
         let state = self.confirmed_state(deadline).await?;
-        let peer = pinned_region(&state, identity)?;
-        let region = Arc::clone(Self::bootstrapped(&state)?);
         let message = request.get_ref();
+
+        // An unpaired caller has no pinned CA, but has a certificate of this cluster for its region's name.
+        let notice = dismissal::notice(&state, &identity.region, &message.incarnation);
+        let peer = match pinned_region(&state, identity) {
+            Ok(peer) => peer,
+            Err(refusal) => return notice.ok_or(refusal),
+        };
+        let notice = notice.unwrap_or_default();
+        let region = Arc::clone(Self::bootstrapped(&state)?);
 
         let position = LogPosition::of(self.region.as_ref());
         if let Some(known) = &message.known_position
@@ -110,8 +118,10 @@ impl Receiver {
             pending_records: Some(state.pending_record_count(&peer.name) as u64),
             has_former_blocks: state.former_blocks_of(&peer).next().is_some(),
             position: Some(position.signed(&region, self.key_ring.as_ref())),
-            is_rolled_back: state.fence_reason() == Some(FenceReason::NewIncarnation),
-            replaced_by: replaced_by.map(encode_resolution).unwrap_or_default(),
+            is_rolled_back: state.fence_reason() == Some(FenceReason::NewIncarnation)
+                && region.dismissed_by.is_none(),
+            replaced_by: replaced_by.map_or(notice.replaced_by, encode_resolution),
+            dismissal: notice.dismissal,
             trail_heads: self
                 .witness
                 .as_ref()

@@ -89,6 +89,9 @@ impl Planner<'_> {
         if let Err(error) = state.check_not_witness(own) {
             return refuse(error.to_string());
         }
+        if state.dismissed_by().is_some() {
+            return refuse(format!("{own} was dismissed from the council and cannot vote"));
+        }
         if state.fence_reason() == Some(FenceReason::NewIncarnation) {
             return refuse(format!(
                 "{own} is fenced and cannot vote: {}",

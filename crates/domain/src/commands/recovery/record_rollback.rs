@@ -1,8 +1,9 @@
-//! Records a report that this region runs on old copies of its disks, or that a newer incarnation has
-//! replaced it.
+//! Records a report that this region runs on old copies of its disks, that a newer incarnation has
+//! replaced it, or that the council has dismissed it.
 
 use crate::commands::Outcome;
 use crate::feature_level::SIGNED_ROLLBACK_LEVEL;
+use crate::model::command::RecordDismissal;
 use crate::model::rows::{Region, Row};
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
@@ -31,5 +32,18 @@ pub(crate) fn handle(state: &State, by: &RegionName) -> Outcome {
         rollback_reporters,
         ..region.clone()
     })));
+    Ok((Reply::Done, changes))
+}
+
+/// Fences a dismissed region. Its state is as outdated as after a proven rollback, so it records that too,
+/// and only a new incarnation can serve again. The proposer has checked the evidence.
+pub(crate) fn dismissal(state: &State, command: &RecordDismissal) -> Outcome {
+    let mut region = current_region(state)?.clone();
+    region.fenced = true;
+    region.rollback_reporters.insert(region.name.clone());
+    region.dismissed_by = Some(command.resolution);
+
+    let mut changes = Changes::none();
+    changes.put(Row::Region(Arc::new(region)));
     Ok((Reply::Done, changes))
 }

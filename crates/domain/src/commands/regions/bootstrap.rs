@@ -35,6 +35,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         alias_revision: 0,
         fenced: false,
         rollback_reporters: Default::default(),
+        dismissed_by: None,
         as_of: None,
         restored_at: None,
         backup_required: false,

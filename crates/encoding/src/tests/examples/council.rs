@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kms_domain::model::command::{
-    AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RemakeReplicas, SettleAside,
-    SettleDisputes, SettleLoss, TakeHomes, VoteForMotion,
+    AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RecordDismissal, RemakeReplicas,
+    SettleAside, SettleDisputes, SettleLoss, TakeHomes, VoteForMotion,
 };
 use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
 use kms_domain::model::identity::IdentityId;
@@ -333,6 +333,10 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
         ),
         ("lift-fence", Command::LiftFence(LiftFence { alone: true })),
         ("note-doubt", Command::NoteDoubt(region())),
+        (
+            "record-dismissal",
+            Command::RecordDismissal(RecordDismissal { resolution: 3 }),
+        ),
         (
             "abandon-replicas",
             Command::AbandonReplicas(AbandonReplicas {

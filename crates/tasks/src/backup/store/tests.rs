@@ -48,6 +48,7 @@ fn region() -> Region {
         alias_revision: 0,
         fenced: false,
         rollback_reporters: Default::default(),
+        dismissed_by: None,
         as_of: None,
         restored_at: None,
         backup_required: true,
