@@ -232,6 +232,7 @@ impl World {
                     .expect("a principal"),
                 secret: wrapped(number),
                 user: None,
+                creator: None,
             })));
         }
         self.deliver_to_local(IdentityId::Account(account_there()));

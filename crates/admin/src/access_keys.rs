@@ -43,6 +43,7 @@ impl AdminCall {
                 principal: principal.clone(),
                 secret,
                 user,
+                creator: allowed.ruling().caller.as_creator(allowed.state()),
             };
             let decided = AuthorizedChange::new(allowed, Command::CreateAccessKey(Box::new(command)));
             Ok(decided.wrapped_under(wrapping_key))

@@ -61,6 +61,7 @@ pub(crate) fn access_key(state: &State, row: &AccessKey) -> v1::AccessKey {
         AccessKeyStatus::Inactive => "Inactive",
         AccessKeyStatus::Deleted => "Deleted",
     };
+    let creator = row.creator.as_ref();
     v1::AccessKey {
         access_key_id: row.id.to_string(),
         principal: row.principal.to_string(),
@@ -69,6 +70,10 @@ pub(crate) fn access_key(state: &State, row: &AccessKey) -> v1::AccessKey {
         home_region: row.home.to_string(),
         revision: row.revision,
         unacknowledged_by: unacknowledged_by(state, IdentityId::AccessKey(row.id)),
+        created_by: creator.map(|creator| creator.principal.to_string()),
+        created_with: creator
+            .and_then(|creator| creator.access_key)
+            .map(|id| id.to_string()),
     }
 }
 

@@ -1,7 +1,9 @@
 //! The input to authorization: caller, action, resources and request context.
 
 use crate::{ConfiguredServices, Parameters, Session, WebIdentity};
+use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::model::grant::Grant;
+use kms_domain::model::identity::{Creator, IdentityId};
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::{
@@ -65,6 +67,31 @@ impl Caller {
             Self::Session(session) => &session.principal,
             Self::WebIdentity(identity) => &identity.provider,
         }
+    }
+
+    /// Describes the caller as the creator of an access key. `None` if the region's feature level cannot
+    /// store that.
+    pub fn as_creator(&self, state: &State) -> Option<Creator> {
+        if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
+            return None;
+        }
+
+        let access_key = match self {
+            Self::AccessKey { id, .. } => Some(*id),
+            Self::Session(session) => session.inherited.origins.iter().find_map(|origin| match origin {
+                IdentityId::AccessKey(id) => Some(*id),
+                IdentityId::Account(_) | IdentityId::IamResource(_) => None,
+            }),
+            Self::Administrator(_)
+            | Self::WebIdentity(_)
+            | Self::Operator(_)
+            | Self::ProxyStore { .. }
+            | Self::KmipClient { .. } => None,
+        };
+        Some(Creator {
+            principal: self.principal().clone(),
+            access_key,
+        })
     }
 
     /// Adds the caller's rows to the guard, including absent ones. A certificate is valid if its account has

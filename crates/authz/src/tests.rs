@@ -197,6 +197,7 @@ impl Identities {
                 bytes: [0; 40].into(),
             },
             user: None,
+            creator: None,
         })));
         identities
     }

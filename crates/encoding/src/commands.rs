@@ -134,6 +134,7 @@ fn level_of_row(row: &Row) -> u32 {
         Row::Tombstone(row) if !row.earlier.is_empty() => TOMBSTONE_HISTORY_LEVEL,
         Row::Region(row) if row.is_witness => WITNESS_LEVEL,
         Row::Peer(row) if row.is_witness => WITNESS_LEVEL,
+        Row::AccessKey(row) if row.creator.is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::Adoption(_) => ADOPTION_LEVEL,
         Row::PeerAlias(_) => PEER_ALIASES_LEVEL,
         Row::RevocationList(_) => REVOCATION_LISTS_LEVEL,
@@ -150,6 +151,10 @@ fn level_of_row(row: &Row) -> u32 {
         Row::WaitingMaterial(_) => CONTINUOUS_BACKUP_LEVEL,
         _ => 0,
     }
+}
+
+fn has_creator<M>(record: &IdentityRecord<M>) -> bool {
+    matches!(record, IdentityRecord::AccessKey(record) if record.creator.is_some())
 }
 
 fn has_devices<M>(record: &IdentityRecord<M>) -> bool {
@@ -214,6 +219,8 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         {
             SHARED_REVOCATIONS_LEVEL
         }
+        Command::CreateAccessKey(create) if create.creator.is_some() => KEPT_REVOCATIONS_LEVEL,
+        Command::AcceptIdentity(shipment) if has_creator(&shipment.record) => KEPT_REVOCATIONS_LEVEL,
         Command::CreateKmipObject(create) => create.object.feature_level(),
         Command::ChangeKmipObject(change) => change.object.feature_level(),
         Command::PutIamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,

@@ -133,6 +133,7 @@ impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
             revision: self.revision,
             secret,
             user: self.user.to_field(),
+            creator: self.creator.to_field(),
         }
     }
 
@@ -149,6 +150,7 @@ impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
             revision: message.revision,
             secret: secret.map(M::from_carried).transpose()?,
             user: Field::from_field(message.user, name)?,
+            creator: Field::from_field(message.creator, name)?,
         })
     }
 }

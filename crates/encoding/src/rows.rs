@@ -8,7 +8,7 @@ use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::model::identity::Block;
-use kms_domain::model::identity::{AccessKey, Account};
+use kms_domain::model::identity::{AccessKey, Account, Creator};
 use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
@@ -104,7 +104,8 @@ messages! {
     };
     GrantPrincipal => GrantPrincipal { arn, id };
     GrantConstraint => GrantConstraint { is_subset, context };
-    AccessKey => AccessKeyRow { id, principal, status, creation_date, home, revision, secret, user };
+    AccessKey => AccessKeyRow { id, principal, status, creation_date, home, revision, secret, user, creator };
+    Creator => AccessKeyCreator { principal, access_key };
 }
 
 macro_rules! row {

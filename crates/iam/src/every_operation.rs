@@ -143,6 +143,7 @@ impl Account<'_> {
                 bytes: Vec::new().into(),
             }),
             user: Some(id(IamKind::User)),
+            creator: None,
         };
         let group = row(IamKind::Group, self.of_group);
         let role = row(IamKind::Role, self.of_role);

@@ -134,6 +134,7 @@ fn access_key_secret_unwraps_only_in_its_own_row() {
         revision: 1,
         secret,
         user: None,
+        creator: None,
     };
     let user = "arn:aws:iam::111122223333:user/app";
     let (account, id) = (key().account, AccessKeyId::from_random([1; 10]));

@@ -302,6 +302,24 @@ fn key_policy_does_not_apply_to_recreated_user() {
     );
 }
 
+#[test]
+fn creator_names_the_access_key_that_started_a_session() {
+    let mut account = Account::new();
+    let role = account.create_role("deploy", 3);
+    let mut session = session_of(&role, "job");
+    session.inherited.add_origin(account.state(), &account.caller());
+    let caller = Caller::Session(Arc::new(session));
+    assert_eq!(caller.as_creator(account.state()), None);
+
+    let level = kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
+    account
+        .identities
+        .run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+    let creator = caller.as_creator(account.state()).expect("a creator");
+    assert_eq!(&creator.principal, caller.principal());
+    assert_eq!(creator.access_key, Some(access_key_id()));
+}
+
 fn key_owner() -> (kms_domain::vocabulary::AccountId, Kind) {
     ("111122223333".parse().expect("an account"), Kind::Key)
 }

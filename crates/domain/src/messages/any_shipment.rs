@@ -121,10 +121,18 @@ impl<M> AnyShipment<M> {
                 false
             }
             Self::Identity(shipment) => match &mut shipment.record {
-                IdentityRecord::AccessKey(record) if level < IAM_LEVEL => record.user.take().is_some(),
                 IdentityRecord::IamResource(row) if level < KEPT_REVOCATIONS_LEVEL => {
                     row.history = None;
                     false
+                }
+                IdentityRecord::AccessKey(record) if level < KEPT_REVOCATIONS_LEVEL => {
+                    // The record is not sent again for its creator, because a failover waits for every
+                    // report to be acknowledged.
+                    record.creator = None;
+                    if level >= IAM_LEVEL {
+                        return false;
+                    }
+                    record.user.take().is_some()
                 }
                 _ => false,
             },

@@ -117,7 +117,11 @@ pub fn receive_identity<R: Reseal>(
         IdentityRecord::Account(record) => IdentityRecord::Account(record.clone()),
         IdentityRecord::AccessKey(record) => {
             let secret = wrapped_secret(state, region, peer, record, reseal)?;
-            IdentityRecord::AccessKey(record.with_secret(secret))
+            let mut record = record.with_secret(secret);
+            if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
+                record.creator = None;
+            }
+            IdentityRecord::AccessKey(record)
         }
         IdentityRecord::IamResource(row) => {
             let mut row = row.clone();

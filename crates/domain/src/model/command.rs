@@ -6,7 +6,7 @@ pub use super::command_table::CommandAccess;
 use super::council::{BallotId, Motion, Resolution};
 use super::endpoints::PublishedEndpoints;
 use super::grant::Grant;
-use super::identity::{Block, IdentityId};
+use super::identity::{Block, Creator, IdentityId};
 use super::key_hierarchy::{HierarchyChange, RewrapSecrets};
 pub use super::key_store::{
     CountEncryptions, CreateKeyInStore, CreateKeyStore, RecordRejectedPassword, ReportKeyStoreConnection,
@@ -395,6 +395,8 @@ pub struct CreateAccessKey {
     /// The user who owns the access key. `None` if an operator named the user only by ARN; the user is then
     /// created if necessary.
     pub user: Option<IamId>,
+    /// The caller, if the region's feature level can store it.
+    pub creator: Option<Creator>,
 }
 
 /// Removes a grant, for both RetireGrant and RevokeGrant. The proposer has authorized the caller.

@@ -119,7 +119,7 @@ macro_rules! every_command {
             1 Removes DeleteAccount(AccountId) by delete_account::handle();
             /// Creates an access key.
             1 Keeps CreateAccessKey(Box<CreateAccessKey>) {
-                id, principal, secret, user
+                id, principal, secret, user, creator
             } by create_access_key::handle(proposal);
             /// Enables or disables an access key.
             1 Edits SetAccessKeyStatus(SetAccessKeyStatus) { id, enabled } by set_access_key_status::handle();

@@ -56,6 +56,18 @@ pub struct AccessKey {
     /// The user who owns the access key. `None` if the access key was created at a feature level without IAM
     /// users; it then authenticates an administrator of its account.
     pub user: Option<IamId>,
+    /// The creator. `None` if the access key was created, or received, below
+    /// [`KEPT_REVOCATIONS_LEVEL`](crate::feature_level::KEPT_REVOCATIONS_LEVEL).
+    pub creator: Option<Creator>,
+}
+
+/// The caller who created an access key, and so has seen its secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Creator {
+    /// The caller's ARN, as in the audit trail.
+    pub principal: Principal,
+    /// The access key that signed the request or started the caller's session, if there was one.
+    pub access_key: Option<AccessKeyId>,
 }
 
 impl AccessKey {

@@ -90,6 +90,7 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
             revision,
             secret,
             user: None,
+            creator: None,
         })
     });
     let resource = (iam_resources(), revisions())
@@ -223,6 +224,7 @@ pub(super) fn identity_commands() -> impl Strategy<Value = Command> {
             principal,
             secret,
             user: None,
+            creator: None,
         }))
     });
     prop_oneof![

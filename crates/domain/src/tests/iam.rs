@@ -79,6 +79,7 @@ fn access_key(number: u8, name: &str) -> Command {
             .expect("principal"),
         secret: material(number).wrapped,
         user: None,
+        creator: None,
     }))
 }
 

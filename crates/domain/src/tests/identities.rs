@@ -1,5 +1,6 @@
 //! Accounts and access keys, which change only in their home region and are replicated to all others.
 
+mod creators;
 mod replication;
 
 use super::any_message::pairing;
@@ -54,6 +55,7 @@ fn create_access_key(number: u8, name: &str) -> Command {
         principal: user(name),
         secret: material(number).wrapped,
         user: None,
+        creator: None,
     }))
 }
 
@@ -118,6 +120,7 @@ fn access_key_record(number: u8, status: AccessKeyStatus, revision: u64) -> Iden
         revision,
         secret: (status != AccessKeyStatus::Deleted).then(|| material(number).wrapped),
         user: None,
+        creator: None,
     })
 }
 

@@ -81,7 +81,7 @@ sampled! {
     RecordLastUses { uses }
     CreateAccount { id, name }
     SetAccountStatus { id, enabled }
-    CreateAccessKey { id, principal, secret, user }
+    CreateAccessKey { id, principal, secret, user, creator }
     EndGrant { key, id }
     SetAccessKeyStatus { id, enabled }
     AccountRecord { id, name, status, creation_date, revision }
@@ -192,6 +192,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
             revision: source.draw(),
             secret: source.draw(),
             user: source.draw(),
+            creator: source.draw(),
         }
     }
 }

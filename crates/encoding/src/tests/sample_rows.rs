@@ -13,7 +13,7 @@ use kms_domain::model::error::StateProblem;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::model::identity::Block;
-use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, Creator};
 use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
@@ -87,7 +87,8 @@ sampled! {
     UsedFor { request_sha256, material_id }
     KeyUsageRow { key, operation, at, request_id }
     Account { id, name, status, creation_date, home, revision }
-    AccessKey { id, principal, status, creation_date, home, revision, secret, user }
+    AccessKey { id, principal, status, creation_date, home, revision, secret, user, creator }
+    Creator { principal, access_key }
     IamResource {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,

@@ -365,6 +365,7 @@ impl TestRegion {
                 bytes: wrapped.unwrap().into(),
             },
             user: None,
+            creator: None,
         };
         self.apply(Command::CreateAccessKey(Box::new(create))).unwrap();
     }

@@ -135,6 +135,7 @@ impl Account {
                 bytes: [0; 40].into(),
             },
             user: Some(id(User)),
+            creator: None,
         }));
         let (context, user) = (context(&self.caller()), Resource::Iam(self.key.account, arn));
         (

@@ -92,6 +92,7 @@ const COLUMNS: &[Column] = &[
     ("CREATED", "/CreationDate"),
     ("HOME", "/HomeRegion"),
     ("NOT REPLICATED TO", "/NotYetIn"),
+    ("CREATED BY", "/CreatedBy"),
 ];
 
 const LINES: &[Column] = &[
@@ -302,7 +303,7 @@ mod tests {
             creation_date: None,
             home_region: "us-east-1".to_owned(),
             revision: 1,
-            unacknowledged_by: Vec::new(),
+            ..AccessKey::default()
         }
     }
 

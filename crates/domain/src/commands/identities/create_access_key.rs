@@ -54,6 +54,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
         revision: 1,
         secret: Some(command.secret.clone()),
         user,
+        creator: command.creator.clone(),
     };
     change_home_row(state, &mut changes, access_key);
     Ok((Reply::AccessKeyCreated { id: command.id }, changes))

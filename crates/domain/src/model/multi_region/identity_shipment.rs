@@ -4,7 +4,7 @@
 //! sender as the home region, so no region can send a change on behalf of another.
 
 use crate::model::iam::IamResource;
-use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, IdentityId};
+use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, Creator, IdentityId};
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::vocabulary::{AccessKeyId, AccountId, IamId, Incarnation, Principal, RegionName, Timestamp};
 
@@ -89,6 +89,8 @@ pub struct AccessKeyRecord<M> {
     pub secret: Option<M>,
     /// The user who owns the access key.
     pub user: Option<IamId>,
+    /// The creator. `None` if the sender lacks it, or the receiver cannot store it.
+    pub creator: Option<Creator>,
 }
 
 impl<M> IdentityRecord<M> {
@@ -137,6 +139,7 @@ impl AccessKeyRecord<WrappedMaterial> {
             revision: self.revision,
             secret: self.secret.clone(),
             user: self.user,
+            creator: self.creator.clone(),
         }
     }
 }
@@ -164,6 +167,7 @@ impl<M> AccessKeyRecord<M> {
             revision: row.revision,
             secret,
             user: row.user,
+            creator: row.creator.clone(),
         }
     }
 
@@ -177,6 +181,7 @@ impl<M> AccessKeyRecord<M> {
             revision: self.revision,
             secret,
             user: self.user,
+            creator: self.creator.clone(),
         }
     }
 }

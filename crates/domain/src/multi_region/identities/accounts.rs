@@ -78,11 +78,13 @@ impl ReplicatedIdentity for AccessKey {
     }
 
     fn completes(&self, held: &Self) -> bool {
-        let without_user = Self {
-            user: None,
+        // Either copy may lack the creator, because regions at an earlier feature level drop it.
+        let without_additions = Self {
+            user: held.user.and(self.user),
+            creator: held.creator.clone(),
             ..self.clone()
         };
-        self.user.is_some() && without_user == *held
+        without_additions == *held
     }
 
     fn without_permissions(self) -> Self {
@@ -97,7 +99,9 @@ impl ReplicatedIdentity for AccessKey {
 
     /// Merges two copies of an access key, keeping the stricter status. Keeps a user that only `other` knows,
     /// because an access key without a user administers its account.
-    fn with_stricter_status(self, other: &Self) -> Self {
+    fn with_stricter_status(mut self, other: &Self) -> Self {
+        self.creator = self.creator.or_else(|| other.creator.clone());
+
         let user = self.user.or(other.user);
         match (self.status, other.status) {
             (AccessKeyStatus::Deleted, _) | (_, AccessKeyStatus::Deleted) => Self {

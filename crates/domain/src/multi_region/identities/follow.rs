@@ -60,7 +60,12 @@ pub(crate) fn adopt_identity(
             if secret.is_none() && !is_deleted {
                 return refused("the secret of the access key is missing");
             }
-            changes.put(record.with_secret(secret).row(home).into());
+
+            // The creator never changes, and a home at an earlier feature level does not know it.
+            let mut row = record.with_secret(secret).row(home);
+            let known = state.access_key(&record.id).and_then(|held| held.creator.clone());
+            row.creator = known.or(row.creator);
+            changes.put(row.into());
         }
         IdentityRecord::IamResource(row) => changes.put(row.at_home(home).into()),
     }

@@ -59,6 +59,7 @@ impl World {
             principal: self.any_user(account.id),
             secret: wrap(self.regions[here].region(), &secret),
             user: None,
+            creator: None,
         })))
     }
 
@@ -199,6 +200,7 @@ impl World {
             revision,
             secret: Some(secret),
             user: None,
+            creator: None,
         }))
     }
 

@@ -404,6 +404,7 @@ fn access_key_unknown_to_peers_is_restored_as_inactive() {
                 .unwrap(),
             secret: wrap(world.regions[0].region(), &[number; 40]),
             user: None,
+            creator: None,
         };
         world
             .propose_now(0, Command::CreateAccessKey(Box::new(create)))

@@ -62,6 +62,7 @@ impl Run {
                 principal: format!("arn:aws:iam::111122223333:user/{id}").parse().unwrap(),
                 secret: wrap(world.regions[ADDRESSED].region(), &[0; 40]),
                 user: None,
+                creator: None,
             };
             world
                 .propose_now(ADDRESSED, Command::CreateAccessKey(Box::new(command)))

@@ -9,7 +9,7 @@ use kms_domain::model::command::{
 };
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
-use kms_domain::model::identity::{AccessKey, AccessKeyStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Creator};
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::model::last_use::LastUse;
 use kms_domain::model::multi_region::SharedDisable;
@@ -150,6 +150,14 @@ fn access_key() -> AccessKey {
         revision: 5,
         secret: Some(wrapped()),
         user: Some(id(IamKind::User)),
+        creator: None,
+    }
+}
+
+fn creator() -> Creator {
+    Creator {
+        principal: principal(),
+        access_key: Some(AccessKeyId::from_random([0x84; 10])),
     }
 }
 
@@ -159,6 +167,7 @@ pub(super) fn iam_commands() -> Vec<(&'static str, Command)> {
         principal: principal(),
         secret: wrapped(),
         user: Some(id(IamKind::User)),
+        creator: None,
     };
     let shipped = IdentityShipment {
         from: region(),
@@ -220,6 +229,13 @@ pub(super) fn iam_commands() -> Vec<(&'static str, Command)> {
             Command::PutProviderKeys(Box::new(provider_keys())),
         ),
         (
+            "create-access-key-with-creator",
+            Command::CreateAccessKey(Box::new(CreateAccessKey {
+                creator: Some(creator()),
+                ..create.clone()
+            })),
+        ),
+        (
             "create-access-key-of-user",
             Command::CreateAccessKey(Box::new(create)),
         ),
@@ -272,6 +288,13 @@ pub(super) fn iam_rows() -> Vec<(&'static str, Row)> {
         ("last-use", Row::LastUse(Arc::new(last_use()))),
         ("peer-block", Row::PeerBlock(Arc::new(peer_block()))),
         ("access-key-of-user", Row::AccessKey(Arc::new(access_key()))),
+        (
+            "access-key-with-creator",
+            Row::AccessKey(Arc::new(AccessKey {
+                creator: Some(creator()),
+                ..access_key()
+            })),
+        ),
         ("answer-grant", Row::Answer(Arc::new(answer))),
         ("outbox-iam-resource", Row::Outbox(Arc::new(outbox))),
     ]

@@ -40,6 +40,7 @@ fn access_key_row() -> AccessKey {
         revision: 5,
         secret: Some(wrapped()),
         user: None,
+        creator: None,
     }
 }
 
@@ -66,6 +67,7 @@ fn access_key_record() -> AccessKeyRecord<WrappedMaterial> {
         revision: 6,
         secret: Some(wrapped()),
         user: None,
+        creator: None,
     }
 }
 
@@ -94,6 +96,7 @@ pub(super) fn identity_commands() -> Vec<(&'static str, Command)> {
         principal: principal(),
         secret: wrapped(),
         user: None,
+        creator: None,
     };
     let set_account = SetAccountStatus {
         id: account(),

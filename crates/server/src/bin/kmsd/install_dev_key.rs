@@ -106,6 +106,7 @@ impl InstallDevKey {
             principal: self.principal.clone(),
             secret: self.wrap(keyring, state, secret)?,
             user: None,
+            creator: None,
         };
         let proposal = Proposal::internal(clock.now(), Command::CreateAccessKey(Box::new(command)));
         node.propose(&proposal, deadline).await?.reply?;

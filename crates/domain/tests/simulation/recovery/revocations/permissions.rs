@@ -249,6 +249,7 @@ impl Fixture {
             principal: USER_ARN.parse().unwrap(),
             secret: wrap(world.regions[0].region(), &[1; 40]),
             user: Some(user),
+            creator: None,
         };
         world
             .propose_now(0, Command::CreateAccessKey(Box::new(command)))
