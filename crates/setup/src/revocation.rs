@@ -22,6 +22,8 @@ pub struct Revocation<'a> {
     files: BTreeSet<PathBuf>,
     /// The KMIP clients among their holders.
     kmip_clients: Vec<Profile>,
+    /// All certificates in the folders. A list has only serial numbers, so these supply the holders.
+    known: Vec<Certificate>,
 }
 
 impl<'a> Revocation<'a> {
@@ -70,6 +72,7 @@ impl<'a> Revocation<'a> {
             certificates,
             files,
             kmip_clients,
+            known,
         })
     }
 
@@ -112,14 +115,36 @@ impl<'a> Revocation<'a> {
             .node_profiles(node)
             .iter()
             .flat_map(|profile| topology.trusted_by(profile))
-            .filter(|name| {
-                name.rsplit_once('-')
-                    .is_none_or(|(region, _)| withheld.iter().all(|other| other != region))
-            })
+            .filter(|name| !is_authority_of(name, withheld))
             .filter_map(|name| {
                 RevocationList::read_der(&RevocationList::path(self.signer.authorities, &name)).transpose()
             })
             .collect()
+    }
+
+    /// Whether a selected certificate is from one of the `withheld` regions' own CAs.
+    pub fn is_withheld(&self, withheld: &[String]) -> bool {
+        self.authorities
+            .iter()
+            .filter(|(name, _)| is_authority_of(name, withheld))
+            .any(|(_, authority)| self.certificates.iter().any(|found| authority.has_signed(found)))
+    }
+
+    /// Returns the URIs of the known certificates that `lists` revoke.
+    ///
+    /// # Errors
+    /// If a list is not valid DER.
+    pub fn holders_in(&self, lists: &[Vec<u8>]) -> anyhow::Result<BTreeSet<String>> {
+        let mut revoked = RevocationList::default();
+        for der in lists {
+            revoked.merge(der)?;
+        }
+
+        let certificates = self.known.iter().chain(&self.certificates);
+        Ok(certificates
+            .filter(|found| revoked.revokes(found))
+            .map(|found| found.uri.clone())
+            .collect())
     }
 
     /// Extends the revocation lists, also by the nodes' `kept` lists, and returns the paths of those that
@@ -189,6 +214,12 @@ impl<'a> Revocation<'a> {
         authority.write_list(&list, path)?;
         Ok(true)
     }
+}
+
+/// Whether the CA with this name belongs to one of `regions`.
+fn is_authority_of(name: &str, regions: &[String]) -> bool {
+    name.rsplit_once('-')
+        .is_some_and(|(region, _)| regions.iter().any(|other| other == region))
 }
 
 fn select(

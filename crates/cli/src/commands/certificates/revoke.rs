@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use kms_proto::admin::v1::{GetCertificatesRequest, InstallRevocationListsRequest};
 use kms_setup::certificates::Certificate;
 use kms_setup::revocation::Revocation;
@@ -20,7 +21,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::output;
-use crate::session::TIMEOUT;
+use crate::session::{Session, TIMEOUT};
 
 const BY_FILES: &str = "The nodes still accept these certificates until they have the lists. Run `kmsctl setup` \
     again, and install the files that it writes on every node. A node whose kmsd.toml changes needs a restart.";
@@ -43,6 +44,7 @@ const UPDATE_TOPOLOGY: &str = "Remove a holder who is leaving from the topology 
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The command needs the CAs' keys, but no root key, operator's key, quorum or restart. It names the nodes that it has missed.
+Unless --offline is given, it fails if no node confirms the revocation, or if it must hold back that of a running node.
 Without a HOLDER, it merges and sends the existing lists, and fails if it misses a node.")]
 pub(crate) struct Revoke {
     #[command(flatten)]
@@ -54,6 +56,9 @@ pub(crate) struct Revoke {
     /// Only write the lists, and contact no node
     #[arg(long, requires = "holders")]
     offline: bool,
+    /// Your name for the audit trail [default: the operator in your kmsctl.toml, or else your login name]
+    #[arg(long, value_name = "NAME", conflicts_with = "offline", value_parser = NonEmptyStringValueParser::new())]
+    author: Option<String>,
     /// Do not ask for confirmation
     #[arg(long, short, requires = "holders")]
     yes: bool,
@@ -66,8 +71,16 @@ struct Delivery {
     missed: Vec<String>,
     /// The regions whose own lists were not sent.
     withheld: Vec<String>,
+    /// The selected identities whose revocation at least one node has confirmed.
+    enforced: BTreeSet<String>,
     /// The lists that the nodes have.
     kept: BTreeSet<Vec<u8>>,
+}
+
+impl Delivery {
+    fn is_complete(&self) -> bool {
+        self.missed.is_empty() && self.withheld.is_empty()
+    }
 }
 
 impl Revoke {
@@ -81,6 +94,9 @@ impl Revoke {
         );
         confirm(&question, self.yes || self.holders.is_empty())?;
 
+        // Writing deletes the author's own certificate, if that is among the revoked ones.
+        let author = self.author.clone().unwrap_or_else(|| default_author(options));
+
         let write = |kept: &_| {
             revocation.write(kept).map_err(|error| {
                 Failure::PartlyDone(format!("{error:#}\nFix this and run the command again."))
@@ -90,22 +106,23 @@ impl Revoke {
         let mut delivery = Delivery::default();
         let mut warnings = Vec::new();
         if !self.offline {
-            delivery = send(signer, &revocation, options).await?;
+            delivery = send(signer, &revocation, &author, options).await?;
             let merged = write(&delivery.kept)?;
             if !merged.is_empty() {
                 warnings.push(OLDER_FOLDER.to_owned());
                 written.extend(merged);
-                delivery = send(signer, &revocation, options).await?;
+                delivery = send(signer, &revocation, &author, options).await?;
             }
         }
 
+        let outcome = self.check_effect(&revocation, &delivery);
+        let is_complete = delivery.is_complete();
         let Delivery {
             confirmed,
             missed,
             withheld,
             ..
         } = delivery;
-        let is_complete = missed.is_empty() && withheld.is_empty();
         if !missed.is_empty() {
             warnings.push(format!(
                 "{} may still accept revoked certificates.",
@@ -147,8 +164,34 @@ impl Revoke {
             output::print_stderr(&format!("warning: {warning}"));
         }
 
-        // Scripts for 0.4.0 revoke on machines that reach no node, and then install the files.
-        if self.holders.is_empty() && !is_complete {
+        outcome
+    }
+
+    /// Fails unless the revocation is in force. A node that it has missed gets the lists from the others.
+    fn check_effect(&self, revocation: &Revocation<'_>, delivery: &Delivery) -> Result<(), Failure> {
+        if self.offline {
+            return Ok(());
+        }
+
+        if revocation.is_withheld(&delivery.withheld) {
+            return Err(Failure::PartlyDone(format!(
+                "the revocation is not in force, because {} would lose its quorum. Install new keys on the \
+                 nodes, and run the command without a holder. Or stop the nodes, and repeat it",
+                delivery.withheld.join(" and ")
+            )));
+        }
+
+        let mut unconfirmed = revocation.identities();
+        unconfirmed.retain(|uri| !delivery.enforced.contains(*uri));
+        if !unconfirmed.is_empty() {
+            return Err(Failure::PartlyDone(format!(
+                "no node has confirmed the revocation of {}. Run the command again, or add --offline and \
+                 install the lists as files",
+                unconfirmed.join(", ")
+            )));
+        }
+
+        if self.holders.is_empty() && !delivery.is_complete() {
             return Err(Failure::PartlyDone(
                 "the lists have not reached every node".to_owned(),
             ));
@@ -157,9 +200,32 @@ impl Revoke {
     }
 }
 
+/// Names the person who runs the command, whom its temporary certificate does not identify.
+fn default_author(options: &Options) -> String {
+    if let Some(uri) = configured_operator(options) {
+        return uri;
+    }
+
+    let login = ["SUDO_USER", "USER", "LOGNAME"]
+        .iter()
+        .filter_map(|name| std::env::var(name).ok())
+        .find(|login| !login.is_empty());
+    let user = login.unwrap_or_else(|| rustix::process::getuid().as_raw().to_string());
+    format!("local user {user}")
+}
+
+/// Returns the URI of the admin certificate in `kmsctl.toml`. The machine with the CAs need not have one.
+fn configured_operator(options: &Options) -> Option<String> {
+    let session = Session::open(options.clone()).ok()?;
+    let (_, context) = session.context().ok()?;
+    let certificate = Certificate::read(context.admin_certificate.as_ref()?).ok()?;
+    Some(certificate.uri)
+}
+
 async fn send(
     signer: &Signer<'_>,
     revocation: &Revocation<'_>,
+    author: &str,
     options: &Options,
 ) -> Result<Delivery, Failure> {
     let operator = signer
@@ -190,20 +256,32 @@ async fn send(
         ..Delivery::default()
     };
 
+    let selected = revocation.identities();
     let mut calls = Vec::new();
     for node in &nodes {
         let connection = connect(node)?;
+        let lists = revocation.lists_for(node, &delivery.withheld).map_err(usage)?;
+        let (holders, earlier_holders): (Vec<_>, Vec<_>) = revocation
+            .holders_in(&lists)
+            .map_err(usage)?
+            .into_iter()
+            .partition(|uri| selected.contains(&uri.as_str()));
+
         let request = InstallRevocationListsRequest {
-            lists: revocation.lists_for(node, &delivery.withheld).map_err(usage)?,
+            lists,
+            author: Some(author.to_owned()),
+            holders: holders.clone(),
+            earlier_holders,
         };
-        calls.push(async move { connection.call(request).await });
+        calls.push(async move { (holders, connection.call(request).await) });
     }
 
     let results = LocalSet::new().run_until(in_parallel(calls)).await;
-    for (node, result) in nodes.iter().zip(results) {
+    for (node, (holders, result)) in nodes.iter().zip(results) {
         match result {
             Ok(response) => {
                 delivery.confirmed.push(node.to_string());
+                delivery.enforced.extend(holders);
                 delivery.kept.extend(response.lists);
             }
             Err(failure) => delivery.missed.push(explain(&node.to_string(), &failure)),

@@ -22,6 +22,24 @@ impl Site {
         ))?))
     }
 
+    /// Waits for an audit record of a revocation by `author` that has `holder` in its parameter `member`.
+    async fn has_audited(&self, author: &str, member: &str, holder: &str) -> anyhow::Result<()> {
+        until("the revocation's audit record", WITHIN, || async {
+            let lines = self
+                .run("kmsctl audit search --event InstallRevocationLists --lines")
+                .await?;
+            for line in lines.lines() {
+                let record: Value = serde_json::from_str(line)?;
+                let parameters = &record["requestParameters"];
+                if parameters["author"] == author && parameters[member].to_string().contains(holder) {
+                    return Ok(());
+                }
+            }
+            bail!("no record matches:\n{lines}")
+        })
+        .await
+    }
+
     /// Waits until a node says that Bob is revoked. Unless it `may_lag`, it must never accept him.
     async fn rejects_bob(&self, region: u16, node: u16, may_lag: bool) -> anyhow::Result<()> {
         until("the node to reject Bob", WITHIN, || async {
@@ -91,7 +109,8 @@ async fn status_warns_until_a_list_is_saved() -> anyhow::Result<()> {
     site.start_nodes()?;
     // A folder in place of the file makes every write fail.
     let file = format!("machines/{FIRST_NODE}/data/certificates/admin.crl");
-    site.run(&format!("{APPLY}\nmkdir -p {file}\n{REVOKE} vera --yes"))
+    site.run(&format!("{APPLY}\nmkdir -p {file}")).await?;
+    site.fails(&format!("{REVOKE} vera --yes"), &["no node has confirmed"])
         .await?;
     site.retry("kmsctl status -o json | grep 'list to the data folder failed on node 1'")
         .await?;
@@ -121,7 +140,10 @@ async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow:
     site.rejects_bob(0, 1, false).await?;
 
     // The folder learns of the revocation from the node.
-    site.run(REVOKE).await?;
+    site.run(&format!("{REVOKE} --author carol")).await?;
+    site.has_audited("spiffe://paper/operator/alice", "holders", "operator/bob")
+        .await?;
+    site.has_audited("carol", "earlierHolders", "viewer/vera").await?;
     site.fails(
         "kmsctl certificates renew topology.toml --out prod",
         &["certificate of bob is revoked"],
@@ -130,6 +152,13 @@ async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow:
 
     site.retry("kmsctl backup create --out region.backup").await?;
     site.stop(FIRST_NODE).await?;
+    site.fails(
+        &format!("{REVOKE} aldo --yes --timeout 1s"),
+        &["no node has confirmed", "--offline"],
+    )
+    .await?;
+    site.run(&format!("{REVOKE} aldo --yes --offline")).await?;
+
     // The new node has no list in its files.
     site.sizes = vec![2];
     site.write_topology(YEAR_S, "")?;
@@ -176,13 +205,11 @@ async fn setup_names_a_removed_operator_until_the_revocation() -> anyhow::Result
     assert!(!site.run(SETUP).await?.contains("/bob"));
 
     // No later command sends a list that would end the quorum, until the node has a new key.
-    for holder in [FIRST_NODE, "vera"] {
-        assert!(
-            site.run(&format!("{REVOKE} {holder} -y -o json"))
-                .await?
-                .contains("would lose its quorum")
-        );
-    }
+    // Only the command whose own revocation is withheld fails.
+    site.fails(&format!("{REVOKE} {FIRST_NODE} -y"), &["is not in force"])
+        .await?;
+    let printed = site.run(&format!("{REVOKE} vera -y -o json")).await?;
+    assert!(printed.contains("would lose its quorum"), "{printed}");
     site.fails(
         "kmsctl --config machines/viewers/vera/kmsctl.toml certificates list",
         &["revoked"],
