@@ -98,10 +98,10 @@ impl Connection {
         Self::with_tls(context, urls, &tls, files, timeout, invocation_id)
     }
 
-    /// Like [`Self::new`], for one node and credentials that have no files.
+    /// Like [`Self::new`], for credentials that have no files.
     pub(crate) fn temporary(
         context: &str,
-        url: String,
+        urls: &[String],
         operator: &TemporaryOperator,
         timeout: Duration,
     ) -> Result<Self, Failure> {
@@ -114,7 +114,7 @@ impl Connection {
             certificate: label,
             key: label,
         };
-        Self::with_tls(context, &[url], &tls, &files, timeout, None)
+        Self::with_tls(context, urls, &tls, &files, timeout, None)
     }
 
     /// Like [`Self::new`], for the AWS API at `url` and the access key in the environment.

@@ -1,5 +1,6 @@
 //! `kmsctl certificates`. Only `list` uses `kmsctl.toml`. The other commands work from the topology and the CAs.
 
+mod created_keys;
 mod list;
 mod renew;
 mod revoke;

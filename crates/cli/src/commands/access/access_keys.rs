@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::accounts::with_regions;
 use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
 use crate::confirm::{confirm, is_interactive};
+use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Column, Format};
 use crate::pages::{self, Page};
@@ -84,6 +85,8 @@ pub(crate) struct Create {
     #[arg(long, short)]
     yes: bool,
 }
+
+const PAGE_KEYS_MAX: i32 = 1_000;
 
 const COLUMNS: &[Column] = &[
     ("ACCESS KEY", "/AccessKeyId"),
@@ -249,6 +252,26 @@ async fn list(session: &Session, account: Option<&String>, page: &Page) -> Resul
             .collect();
         output::list(&rows, COLUMNS)
     })
+}
+
+/// Returns the access keys of one account or of all, including deleted ones.
+pub(crate) async fn list_all(admin: &Connection, account: Option<&str>) -> Result<Vec<AccessKey>, Failure> {
+    let mut keys = Vec::new();
+    let mut marker = None;
+    loop {
+        let request = ListAccessKeysRequest {
+            limit: Some(PAGE_KEYS_MAX),
+            marker,
+            account_id: account.map(str::to_owned),
+        };
+        let page = admin.call(request).await?;
+        keys.extend(page.access_keys);
+
+        marker = page.next_marker;
+        if marker.is_none() {
+            return Ok(keys);
+        }
+    }
 }
 
 /// Enables or disables an access key, and returns it.

@@ -108,8 +108,12 @@ impl Renew {
             } else {
                 node.url(Listener::Admin)
             };
-            let connection =
-                Connection::temporary(&node.region, url, &operator, options.timeout.unwrap_or(TIMEOUT))?;
+            let connection = Connection::temporary(
+                &node.region,
+                &[url],
+                &operator,
+                options.timeout.unwrap_or(TIMEOUT),
+            )?;
             if let Err(failure) = Box::pin(run.renew_node(&node, &connection)).await {
                 run.errors.push(explain(&node.to_string(), &failure));
             }

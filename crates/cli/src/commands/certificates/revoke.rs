@@ -13,15 +13,22 @@ use kms_text::count;
 use serde_json::json;
 use tokio::task::LocalSet;
 
+use super::created_keys::{CreatedKeys, creator_arn};
 use super::{SetupFiles, explain};
 use crate::commands::setup::usage;
 use crate::commands::status::in_parallel;
-use crate::confirm::confirm;
+use crate::confirm::{confirm, is_interactive};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::output;
 use crate::session::{Session, TIMEOUT};
+
+/// The name under which the audit trail records the command's calls.
+pub(super) const TEMPORARY_OPERATOR: &str = "certificate-revocation";
+
+const KEYS_UNCHECKED: &str = "access keys that these people created still work, and were not listed. Repeat the \
+    command without --offline, or see CREATED BY in `kmsctl access-keys list`.";
 
 const BY_FILES: &str = "The nodes still accept these certificates until they have the lists. Run `kmsctl setup` \
     again, and install the files that it writes on every node. A node whose kmsd.toml changes needs a restart.";
@@ -45,6 +52,7 @@ const UPDATE_TOPOLOGY: &str = "Remove a holder who is leaving from the topology 
 #[command(after_help = "\
 The command needs the CAs' keys, but no root key, operator's key, quorum or restart. It names the nodes that it has missed.
 Unless --offline is given, it fails if no node confirms the revocation, or if it must hold back that of a running node.
+For a person, it lists the active access keys that they created, and on a terminal it offers to deactivate them.
 Without a HOLDER, it merges and sends the existing lists, and fails if it misses a node.")]
 pub(crate) struct Revoke {
     #[command(flatten)]
@@ -59,7 +67,10 @@ pub(crate) struct Revoke {
     /// Your name for the audit trail [default: the operator in your kmsctl.toml, or else your login name]
     #[arg(long, value_name = "NAME", conflicts_with = "offline", value_parser = NonEmptyStringValueParser::new())]
     author: Option<String>,
-    /// Do not ask for confirmation
+    /// Also deactivate the access keys that these people created, and any created with those keys
+    #[arg(long, requires = "holders", conflicts_with = "offline")]
+    deactivate_access_keys: bool,
+    /// Do not ask for confirmation; this alone deactivates no access key
     #[arg(long, short, requires = "holders")]
     yes: bool,
 }
@@ -87,6 +98,13 @@ impl Revoke {
     pub(super) async fn run(&self, signer: &Signer<'_>, options: &Options) -> Result<(), Failure> {
         let revocation = Revocation::prepare(signer, &self.files.out, &self.holders).map_err(usage)?;
         let identities = revocation.identities();
+        let people: Vec<String> = identities.iter().copied().filter_map(creator_arn).collect();
+        if self.deactivate_access_keys && people.is_empty() {
+            return Err(usage(
+                "--deactivate-access-keys needs an operator or a caller, because no other holder creates access keys",
+            ));
+        }
+
         let question = format!(
             "This permanently revokes certificates of these identities, and deletes them and their keys from {}:\n  {}",
             self.files.out.display(),
@@ -113,6 +131,13 @@ impl Revoke {
                 written.extend(merged);
                 delivery = send(signer, &revocation, &author, options).await?;
             }
+        }
+
+        // The certificates come first, so that their holders cannot create an access key after the search.
+        let keys = self.review_access_keys(signer, &people, options).await?;
+        warnings.extend(keys.warnings());
+        if self.offline && !people.is_empty() {
+            warnings.push(KEYS_UNCHECKED.to_owned());
         }
 
         let outcome = self.check_effect(&revocation, &delivery);
@@ -145,13 +170,25 @@ impl Revoke {
         let next = format!("{next}\n{UPDATE_TOPOLOGY}");
 
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
-        let value = json!({ "Revoked": identities, "Written": written, "Confirmed": confirmed, "Missed": missed, "Warnings": warnings, "Next": next });
+        let value = json!({
+            "Revoked": identities,
+            "Written": written,
+            "Confirmed": confirmed,
+            "Missed": missed,
+            "AccessKeys": keys.rows(),
+            "Warnings": warnings,
+            "Next": next,
+        });
         output::print(options.output, &value, || {
             let sections = [
                 ("Revoked", identities.join("\n  ")),
                 ("Written", written.join("\n  ")),
                 ("Confirmed by", confirmed.join("\n  ")),
                 ("NOT confirmed by", missed.join("\n  ")),
+                (
+                    "Access keys that they created",
+                    keys.table().replace('\n', "\n  "),
+                ),
             ];
             let sections = sections.iter().filter(|(_, lines)| !lines.is_empty());
             sections
@@ -164,7 +201,32 @@ impl Revoke {
             output::print_stderr(&format!("warning: {warning}"));
         }
 
-        outcome
+        outcome?;
+        keys.check_deactivated()
+    }
+
+    /// Finds the access keys that `people` created, and deactivates them if the operator chooses to.
+    async fn review_access_keys(
+        &self,
+        signer: &Signer<'_>,
+        people: &[String],
+        options: &Options,
+    ) -> Result<CreatedKeys, Failure> {
+        if self.offline || people.is_empty() {
+            return Ok(CreatedKeys::default());
+        }
+
+        let timeout = options.timeout.unwrap_or(TIMEOUT);
+        let mut keys = CreatedKeys::find(signer, people, timeout).await?;
+
+        let mut is_chosen = self.deactivate_access_keys;
+        if !is_chosen && is_interactive(self.yes) {
+            is_chosen = keys.offer_deactivation()?;
+        }
+        if is_chosen {
+            keys.deactivate(signer, timeout).await?;
+        }
+        Ok(keys)
     }
 
     /// Fails unless the revocation is in force. A node that it has missed gets the lists from the others.
@@ -228,14 +290,12 @@ async fn send(
     author: &str,
     options: &Options,
 ) -> Result<Delivery, Failure> {
-    let operator = signer
-        .temporary_operator("certificate-revocation")
-        .map_err(usage)?;
+    let operator = signer.temporary_operator(TEMPORARY_OPERATOR).map_err(usage)?;
     let nodes = signer.topology.nodes().map_err(usage)?;
     let connect = |node: &Node| {
         Connection::temporary(
             &node.region,
-            node.url(Listener::Admin),
+            &[node.url(Listener::Admin)],
             &operator,
             options.timeout.unwrap_or(TIMEOUT),
         )

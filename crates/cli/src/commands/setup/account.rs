@@ -5,8 +5,8 @@
 //! key is requested until its secret is on disk. A run that finds the marker deletes that user's other keys.
 
 use kms_proto::admin::v1::{
-    AccessKey, Account, CreateAccessKeyRequest, CreateAccountRequest, DeleteAccessKeyRequest,
-    DescribeReplicationRequest, ListAccessKeysRequest, ListAccountsRequest,
+    Account, CreateAccessKeyRequest, CreateAccountRequest, DeleteAccessKeyRequest,
+    DescribeReplicationRequest, ListAccountsRequest,
 };
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -15,6 +15,7 @@ use super::aws_files::{AwsFiles, Credentials};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::Region;
+use crate::commands::access::access_keys::list_all;
 use crate::connection::{Connection, Repeat};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
@@ -129,7 +130,7 @@ async fn ensure_access_key(
     id: &str,
     report: &mut Report,
 ) -> Result<Option<Credentials>, Failure> {
-    let keys = list_access_keys(admin, id).await?;
+    let keys = list_all(admin, Some(id)).await?;
     match files.read_credentials()? {
         Some(saved) => {
             report.skipped(
@@ -191,7 +192,7 @@ async fn delete_unsaved_keys(
     admin: &Connection,
     saved: Option<&str>,
 ) -> Result<(), Failure> {
-    for key in list_access_keys(admin, &installation.topology.account).await? {
+    for key in list_all(admin, Some(&installation.topology.account)).await? {
         let is_unsaved =
             key.principal == principal(installation) && Some(key.access_key_id.as_str()) != saved;
         if is_unsaved && key.status != "Deleted" {
@@ -212,7 +213,7 @@ async fn wait_for_replication(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let attempt = async || {
-        let keys = list_access_keys(admin, &installation.topology.account).await?;
+        let keys = list_all(admin, Some(&installation.topology.account)).await?;
         let Some(key) = keys
             .iter()
             .find(|key| key.access_key_id == id && key.status == "Active")
@@ -287,25 +288,6 @@ pub(in crate::commands) async fn find_account(
         marker = page.next_marker;
         if found.is_some() || marker.is_none() {
             return Ok(found);
-        }
-    }
-}
-
-/// Lists an account's access keys, including deleted ones.
-async fn list_access_keys(admin: &Connection, account: &str) -> Result<Vec<AccessKey>, Failure> {
-    let mut keys = Vec::new();
-    let mut marker = None;
-    loop {
-        let request = ListAccessKeysRequest {
-            limit: None,
-            marker,
-            account_id: Some(account.to_owned()),
-        };
-        let page = admin.call(request).await?;
-        keys.extend(page.access_keys);
-        marker = page.next_marker;
-        if marker.is_none() {
-            return Ok(keys);
         }
     }
 }

@@ -18,6 +18,7 @@ async fn operator_without_a_caller_certificate_applies_drills_and_uses_keys() ->
     let described = site
         .run(&format!("AWS_ACCESS_KEY_ID=x AWS_SECRET_ACCESS_KEY=y {describe}"))
         .await?;
+    site.run(BOB_CREATES_A_KEY).await?;
     site.write_topology(YEAR_S, "approvals = true")?;
     site.run(&format!(
         "{SETUP}\n{INSTALL}\ncp -Rp prod/operators/bob .\nrm prod/operators/*/*-key.pem"
@@ -66,6 +67,48 @@ async fn operator_without_a_caller_certificate_applies_drills_and_uses_keys() ->
     ] {
         run(&format!("if {command}; then false; else test $? = {status}; fi")).await?;
     }
+
+    Box::pin(remove_alice_around_a_failover(&site)).await?;
     site.scratch.passed();
+    Ok(())
+}
+
+/// Alice ran `setup apply`, so she created the first access key. Bob revokes her while approvals are on.
+async fn remove_alice_around_a_failover(site: &Site) -> anyhow::Result<()> {
+    let retry = async |script: &str| site.retry(&format!("{COMMANDS}{script}")).await;
+    let list_keys = "kmsctl -c eu-west-1 keys list";
+    site.run(&format!("{COMMANDS}kmsctl iam CreateAccessKey UserName=app"))
+        .await?;
+    retry("kmsctl -c eu-west-1 access-keys list | grep user/app").await?;
+
+    // Without the flag, the command only lists her key and the one that was created with it.
+    let revoke = "kmsctl certificates revoke topology.toml --out prod alice --yes";
+    let report: Value = serde_json::from_str(&retry(&format!("{revoke} -o json")).await?)?;
+    let keys = report["AccessKeys"].as_array().context("no access keys")?;
+    assert_eq!(keys.len(), 2, "{report}");
+    assert_eq!(keys[0]["CreatedBy"], "arn:aws:iam::000000000000:operator/alice");
+    assert_eq!(keys[1]["CreatedWith"], keys[0]["AccessKeyId"]);
+    retry(list_keys).await?;
+
+    site.stop(FIRST_NODE).await?;
+    let deactivate = format!("{revoke} --deactivate-access-keys --timeout 2s");
+    site.fails(
+        &deactivate,
+        &["may be incomplete", "its home region ap-south-1 is unavailable"],
+    )
+    .await?;
+
+    // The successor knows the creators. The command still fails, because the lost region may have more keys.
+    retry("kmsctl -c eu-west-1 disaster promote --lost ap-south-1 --to eu-west-1 --yes").await?;
+    retry(&format!(
+        "if {deactivate}; then false; fi
+        test $(kmsctl -c eu-west-1 access-keys list | grep -c Inactive) = 2"
+    ))
+    .await?;
+    retry(&format!("if {list_keys}; then false; else test $? = 4; fi")).await?;
+    retry(&format!(
+        "AWS_SHARED_CREDENTIALS_FILE=personal AWS_PROFILE=default {list_keys}"
+    ))
+    .await?;
     Ok(())
 }

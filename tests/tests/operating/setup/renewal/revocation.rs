@@ -125,8 +125,23 @@ async fn status_warns_until_a_list_is_saved() -> anyhow::Result<()> {
 async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1]).await?;
     site.start_nodes()?;
-    site.run(&format!("{APPLY}\ncp -Rp prod older\n{REVOKE} bob --yes"))
-        .await?;
+    site.run(&format!("{APPLY}\ncp -Rp prod older")).await?;
+
+    // Bob creates an access key with each of his certificates. Alice's key from `setup apply` stays active.
+    site.run(&format!(
+        "{BOB_CREATES_A_KEY}
+        kmsctl --config prod/operators/bob/kmsctl.toml iam CreateAccessKey UserName=personal
+        {REVOKE} bob --yes --deactivate-access-keys
+        test $(kmsctl access-keys list | grep -c 'Inactive.*/bob') = 2
+        kmsctl access-keys list | grep ' Active.*operator/alice'"
+    ))
+    .await?;
+    site.fails(
+        &format!("{REVOKE} vera --yes --deactivate-access-keys"),
+        &["needs an operator or a caller"],
+    )
+    .await?;
+
     site.retry(&format!(
         "test $(grep -c 'shared a revocation list' {}) = 2",
         site.node(FIRST_NODE).log().display()
