@@ -25,6 +25,7 @@ pub mod key_store;
 pub mod kmip;
 pub mod kmip_regions;
 pub mod last_use;
+pub mod lost_revocations;
 pub mod multi_region;
 pub mod peer_aliases;
 pub mod peer_blocks;

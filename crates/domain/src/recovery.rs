@@ -12,6 +12,7 @@ pub(crate) mod failover;
 pub(crate) mod fence;
 pub(crate) mod homes;
 pub(crate) mod lost_materials;
+pub(crate) mod lost_revocations;
 pub(crate) mod missed_handover;
 pub mod partners;
 pub(crate) mod release;
@@ -20,5 +21,6 @@ mod restored_access;
 pub(crate) mod rolled_back;
 
 pub use fence::FenceReason;
+pub use lost_revocations::LOST_REVOCATIONS_MAX;
 pub use restore::NewIncarnation;
 pub use restored_access::RestoredAccess;

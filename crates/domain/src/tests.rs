@@ -21,6 +21,7 @@ mod key_usage;
 mod keys;
 mod loading;
 mod log_time;
+mod lost_revocations;
 mod memory;
 mod named_rules;
 mod properties;

@@ -118,6 +118,8 @@ fn level_of_row(row: &Row) -> u32 {
         Row::IamResource(row) if row.history.is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::Key(key) if key.reported_kmip_state().is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::Region(row) if row.dismissed_by.is_some() => KEPT_REVOCATIONS_LEVEL,
+        Row::LostRevocation(_) => KEPT_REVOCATIONS_LEVEL,
+        Row::Key(key) if key.is_disabled_kmip_object() => KEPT_REVOCATIONS_LEVEL,
         Row::ProtectedAccount(_) => PROTECTION_LEVEL,
         Row::Key(key) if key.owner().is_some() => PROTECTION_LEVEL,
         Row::Aside(row) if row.settings.is_some() => PROTECTION_LEVEL,

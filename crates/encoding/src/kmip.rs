@@ -10,7 +10,7 @@ use super::DecodeError;
 use super::wire::{Field, Wire, message_in_message, messages};
 
 messages! {
-    KmipCopy => KmipCopy { object, copies_needed, reported };
+    KmipCopy => KmipCopy { object, copies_needed, reported, is_disabled };
     ReportedKmipState => ReportedKmipState { stamp, state, recorded_state };
     KmipObject => KmipObject {
         scope, content, regions, state, last_change_date, activation_date, deactivation_date,

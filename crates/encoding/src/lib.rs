@@ -19,6 +19,7 @@ mod key_hierarchy;
 mod key_stores;
 mod kmip;
 mod kms_error;
+mod lost_revocations;
 mod multi_region;
 mod proposals;
 mod proxy_stores;

@@ -10,5 +10,6 @@ mod sample;
 mod sample_commands;
 mod sample_key_stores;
 mod sample_kmip;
+mod sample_lost_revocations;
 mod sample_rows;
 mod sample_settings;

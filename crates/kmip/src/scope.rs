@@ -77,6 +77,21 @@ impl<'a> Scope<'a> {
                 key.name.key_id
             )));
         }
+
+        // A client can still inspect a disabled object, and destroy it again.
+        let is_allowed_while_disabled = matches!(
+            request.operation,
+            KmipOperation::GetAttributes
+                | KmipOperation::GetAttributeList
+                | KmipOperation::Revoke
+                | KmipOperation::Destroy
+        );
+        if key.is_disabled_kmip_object() && !is_allowed_while_disabled {
+            return Err(Reason::PermissionDenied.because(format!(
+                "object {} is disabled, because it was destroyed before a restore; an operator can recover it",
+                key.name.key_id
+            )));
+        }
         Ok((key, object))
     }
 

@@ -53,6 +53,7 @@ pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObj
         object,
         copies_needed,
         reported: None,
+        is_disabled: false,
     }));
 
     let (reply, mut changes) = insert(state, key.clone(), &as_key)?;
@@ -90,6 +91,15 @@ pub(crate) fn disable_copy(state: &State, report: &DisableKmipCopy) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
+/// Sets whether this region withholds an object's value.
+pub(crate) fn set_disabled(state: &State, name: &KeyName, is_disabled: bool) -> Result<Changes, KmsError> {
+    let mut key = Key::clone(state.existing_key(name)?.0);
+    if let Some(copy) = &mut key.kmip {
+        copy.is_disabled = is_disabled;
+    }
+    Ok(regional_change(key))
+}
+
 /// Writes a change that concerns only this region's copy.
 fn regional_change(mut key: Key) -> Changes {
     key.raise_authz_revision();
@@ -102,8 +112,16 @@ fn regional_change(mut key: Key) -> Changes {
 /// Cancels the deletion of all copies. The object becomes Deactivated, or Compromised if it was before.
 ///
 /// A restore or an abandonment can also schedule the deletion of a copy that no client has destroyed. Any region
-/// can cancel that, and the object keeps its state. It can likewise withdraw another replica's report.
+/// can cancel that, and the object keeps its state. It can likewise withdraw another replica's report, or
+/// enable a disabled copy.
 pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
+    if state
+        .key(name)
+        .is_some_and(|key| key.is_disabled_kmip_object() && key.deletion.is_none())
+    {
+        return Ok((Reply::Done, set_disabled(state, name, false)?));
+    }
+
     if let Some(key) = state.key(name)
         && key.reported_kmip_state().is_some()
         && key.deletion.is_none()
@@ -233,7 +251,7 @@ fn check_not_destroyed(key: &Key) -> Result<(), KmsError> {
     Ok(())
 }
 
-fn write(state: &State, mut key: Key, object: &KmipObject) -> Outcome {
+pub(super) fn write(state: &State, mut key: Key, object: &KmipObject) -> Outcome {
     check_object(state, &key.name, object)?;
 
     // The new object was derived from the reported state, so it replaces the report.

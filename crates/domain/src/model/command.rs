@@ -15,6 +15,7 @@ pub use super::key_store::{
 pub use super::kmip::{ChangeKmipObject, CreateKmipObject, DisableKmipCopy, ReplicateKmipObject};
 pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
+pub use super::lost_revocations::SettleLostRevocation;
 pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::protection::{ProtectKeys, ProtectedAccount};
@@ -48,7 +49,7 @@ macro_rules! commands {
         }
 
         impl Command {
-            /// What this kind of command can do to existing access.
+            /// The possible effect of this kind of command on existing access.
             pub const fn access(&self) -> CommandAccess {
                 match self {
                     $(Self::$name(_) => CommandAccess::$access,)+

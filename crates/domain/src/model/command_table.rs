@@ -1,13 +1,14 @@
 //! The table of all commands. The `Command` enum, its encoding and the dispatch to handlers are generated
 //! from it.
 
-/// What a command can do to existing access.
+/// The possible effect of a command on existing access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommandAccess {
     /// It takes no access away, although it may add some.
     Keeps,
-    /// It takes no access away itself, but a region must accept it even with full disks: it delivers, confirms or
-    /// corrects revocations, or keeps stored keys usable. Repeating it must not make the state grow.
+    /// It takes no access away itself, but a region must accept it even with full disks: it delivers,
+    /// confirms or corrects revocations, or keeps stored keys usable. Repeating it must not make the state
+    /// grow.
     Assists,
     /// It can add or remove access, depending on its content.
     Edits,
@@ -155,6 +156,10 @@ macro_rules! every_command {
             } by remake_replicas::handle();
             /// Lifts the fence after a restored region has caught up, or when operators force it.
             6 Keeps LiftFence(LiftFence) { alone } by lift_fence::handle();
+            /// Applies or discards a revocation that a restore has undone.
+            14 Edits SettleLostRevocation(SettleLostRevocation) {
+                id, applies
+            } by settle_lost_revocation::handle(proposal);
             /// Records that a peer has seen a newer state of this region, which indicates a rollback.
             6 Assists NoteDoubt(RegionName) in RegionRef by record_rollback::handle();
             /// Fences this region, because the council dismissed it while it was lost.

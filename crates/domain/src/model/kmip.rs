@@ -24,6 +24,8 @@ pub struct KmipCopy {
     pub copies_needed: u32,
     /// A revocation that this copy knows only from another replica. Regional.
     pub reported: Option<Box<ReportedKmipState>>,
+    /// Whether this region withholds the value, because a restore has undone the object's destruction. Regional.
+    pub is_disabled: bool,
 }
 
 /// The state of an object in a record that has reached another replica, but not this copy.
@@ -260,6 +262,11 @@ impl Key {
     /// The revocation of a KMIP object that this copy knows only from another replica.
     pub fn reported_kmip_state(&self) -> Option<&ReportedKmipState> {
         self.kmip.as_ref()?.reported.as_deref()
+    }
+
+    /// Whether this is a KMIP object whose value this region withholds.
+    pub fn is_disabled_kmip_object(&self) -> bool {
+        self.kmip.as_ref().is_some_and(|copy| copy.is_disabled)
     }
 
     /// The Unique Identifier by which KMIP clients know this object.

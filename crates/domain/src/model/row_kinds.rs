@@ -82,6 +82,8 @@ macro_rules! every_row_kind {
             213 PeerAlias(region: RegionName, account: AccountId, alias: AliasName) $crate::model::peer_aliases::PeerAlias in peer_aliases wraps [];
             /// A key that was adopted from a previous KMS. The row remains after deletion.
             214 Adoption(key: KeyName) $crate::model::adoption::Adoption in adoptions wraps [];
+            /// A revocation that a restore has undone.
+            230 LostRevocation(id: u64) $crate::model::lost_revocations::LostRevocation in lost_revocations wraps [];
         }
     };
 }

@@ -17,7 +17,7 @@ fn account() -> AccountId {
 }
 
 /// Creates a region at this feature level, with one account.
-fn region_at(level: u32) -> TestRegion {
+pub(super) fn region_at(level: u32) -> TestRegion {
     let mut region = TestRegion::new();
     raise(&mut region, level);
     let name = "Payroll".to_owned();
@@ -28,13 +28,13 @@ fn region_at(level: u32) -> TestRegion {
     region
 }
 
-fn raise(region: &mut TestRegion, level: u32) {
+pub(super) fn raise(region: &mut TestRegion, level: u32) {
     region
         .run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
         .expect("raised");
 }
 
-fn new(kind: IamKind, number: u8, name: &str) -> IamResource {
+pub(super) fn new(kind: IamKind, number: u8, name: &str) -> IamResource {
     let home = "us-east-1".parse().expect("region");
     let row = IamResource::new(
         IamId::from_random(kind, [number; 17]),
@@ -64,14 +64,14 @@ fn new(kind: IamKind, number: u8, name: &str) -> IamResource {
     }
 }
 
-fn put(region: &mut TestRegion, row: &IamResource) -> Result<IamResource, KmsError> {
+pub(super) fn put(region: &mut TestRegion, row: &IamResource) -> Result<IamResource, KmsError> {
     region.run(Command::PutIamResource(Box::new(row.clone())))?;
     Ok(IamResource::clone(
         region.state.iam_resource(&row.id).expect("a row"),
     ))
 }
 
-fn access_key(number: u8, name: &str) -> Command {
+pub(super) fn access_key(number: u8, name: &str) -> Command {
     Command::CreateAccessKey(Box::new(CreateAccessKey {
         id: AccessKeyId::from_random([number; 10]),
         principal: format!("arn:aws:iam::111122223333:user/{name}")
@@ -285,7 +285,7 @@ fn restore_creates_users_for_access_keys_from_before_iam() {
     assert_eq!(region.state.access_keys_of_user(user.id).count(), 1);
 }
 
-fn grant(key: KeyName, number: u8, name: &str) -> Grant {
+pub(super) fn grant(key: KeyName, number: u8, name: &str) -> Grant {
     Grant {
         key,
         id: GrantId([number; 32]),

@@ -18,6 +18,7 @@ use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Key, KeyName, Material, PendingRotation, Revisions, Rotation,
     RotationKind, WrappedMaterial,
 };
+use kms_domain::model::lost_revocations::{LostRevocation, Revocation, SettleLostRevocation};
 use kms_domain::model::multi_region::{
     AcceptOutcome, Handover, HandoverProof, Link, Linked, MaterialInRecord, MultiRegion, Receipt,
     RecordStamp, Replica, ReplicaCreation, ReplicaPhase, Role, SharedRecord, Shipment, ShipmentBody,
@@ -406,6 +407,8 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         replaces: vec![[8; 32]],
     };
     commands.push(("put-revocation-list", Command::PutRevocationList(Box::new(put))));
+    let settle = SettleLostRevocation { id: 3, applies: true };
+    commands.push(("settle-lost-revocation", Command::SettleLostRevocation(settle)));
     let mut proposals: Vec<_> = commands
         .into_iter()
         .map(|(name, command)| (name, proposal(command)))
@@ -546,6 +549,11 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         "revocation-list",
         Row::RevocationList(Arc::new(revocation_list())),
     ));
+    let lost = LostRevocation {
+        id: 3,
+        revocation: Revocation::Key(key()),
+    };
+    rows.push(("lost-revocation", Row::LostRevocation(Arc::new(lost))));
     rows.push(("kmip-region", kmip::region_row()));
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     let waiting = WaitingMaterial {

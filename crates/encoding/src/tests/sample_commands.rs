@@ -198,7 +198,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 103;
+pub(super) const COMMAND_KINDS: usize = 105;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -252,7 +252,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::TakeHomes(_) => 46,
         Command::ExcludeReplicas(_) => 47,
         Command::SettleAside(_) => 48,
-        Command::SettleDisputes(_) => 101,
+        Command::SettleDisputes(_) => 103,
         Command::JoinCouncil(_) => 49,
         Command::RemakeReplicas(_) => 50,
         Command::LiftFence(_) => 51,
@@ -307,6 +307,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::RecordReaders(_) => 100,
         Command::DisableKmipCopy(_) => 101,
         Command::RecordDismissal(_) => 102,
+        Command::SettleLostRevocation(_) => 104,
     }
 }
 
@@ -362,7 +363,7 @@ impl Sample for Command {
             46 => Self::TakeHomes(source.draw()),
             47 => Self::ExcludeReplicas(source.draw()),
             48 => Self::SettleAside(source.draw()),
-            101 => Self::SettleDisputes(source.draw()),
+            103 => Self::SettleDisputes(source.draw()),
             49 => Self::JoinCouncil(source.draw()),
             50 => Self::RemakeReplicas(source.draw()),
             51 => Self::LiftFence(source.draw()),
@@ -417,6 +418,7 @@ impl Sample for Command {
             100 => Self::RecordReaders(source.draw()),
             101 => Self::DisableKmipCopy(source.draw()),
             102 => Self::RecordDismissal(source.draw()),
+            104 => Self::SettleLostRevocation(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -12,7 +12,7 @@ use kms_domain::vocabulary::{KmipObjectType, KmipScope, KmipState};
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
-    KmipCopy { object, copies_needed, reported }
+    KmipCopy { object, copies_needed, reported, is_disabled }
     ReportedKmipState { stamp, state, recorded_state }
     DisableKmipCopy { key, stamp, state }
     KmipObject {

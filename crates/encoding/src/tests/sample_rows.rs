@@ -244,7 +244,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 36;
+pub(super) const ROW_KINDS: usize = 37;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -285,6 +285,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::ProtectedAccount(_) => 33,
         Row::PeerAlias(_) => 34,
         Row::Adoption(_) => 35,
+        Row::LostRevocation(_) => 36,
     }
 }
 
@@ -326,6 +327,7 @@ impl Sample for Row {
             33 => Self::ProtectedAccount(Arc::new(source.draw())),
             34 => Self::PeerAlias(Arc::new(source.draw())),
             35 => Self::Adoption(Arc::new(source.draw())),
+            36 => Self::LostRevocation(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

@@ -20,6 +20,7 @@ use crate::model::multi_region::{Role, Tombstone};
 use crate::model::rows::{Answer, Row, RowKey};
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::mark_dirty;
+use crate::recovery::lost_revocations::remove_revocations_in_force;
 use crate::rules::keys::remove_key;
 use crate::state::Deadline;
 use crate::vocabulary::{ImportTokenId, Incarnation, MaterialId, NodeId, RegionName, Timestamp};
@@ -53,6 +54,7 @@ pub(crate) fn advance(state: &State, readings: &[(NodeId, Timestamp)]) -> Result
             KEYS_PER_PULSE_MAX.saturating_sub(started),
         );
         delete_expired_materials(state, &mut changes, log_time);
+        remove_revocations_in_force(state, &mut changes);
     }
 
     drop_expired_import_parameters(state, &mut changes, log_time);

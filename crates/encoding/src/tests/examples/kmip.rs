@@ -112,6 +112,7 @@ pub(super) fn row() -> Row {
             object: object(),
             copies_needed: 1,
             reported: None,
+            is_disabled: false,
         })),
         ..key_row()
     }))

@@ -1,0 +1,43 @@
+//! Random lost revocations.
+
+use kms_domain::model::lost_revocations::{
+    LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState, LostRevocation, Revocation,
+    SettleLostRevocation,
+};
+
+use super::sample::{Sample, Source, sampled};
+
+sampled! {
+    LostRevocation { id, revocation }
+    LostKeyPolicy { key, restored, later }
+    LostKeyTag { key, name, restored, later }
+    LostAlias { alias, restored, later }
+    LostKmipState { key, later }
+    LostIamSetting { id, setting, restored, later }
+    SettleLostRevocation { id, applies }
+}
+
+impl Sample for Revocation {
+    fn sample(source: &mut Source) -> Self {
+        match source.below(18) {
+            0 => Self::Key(source.draw()),
+            1 => Self::KeyPolicy(source.draw()),
+            2 => Self::KeyTag(source.draw()),
+            3 => Self::Alias(source.draw()),
+            4 => Self::Grant(source.draw()),
+            5 => Self::KmipValue(source.draw()),
+            6 => Self::KmipState(source.draw()),
+            7 => Self::Account(source.draw()),
+            8 => Self::InactiveAccessKey(source.draw()),
+            9 => Self::DeletedAccessKey(source.draw()),
+            10 => Self::IamSetting(source.draw()),
+            11 => Self::IamResource(source.draw()),
+            12 => Self::Block(source.draw()),
+            13 => Self::Offer(source.draw()),
+            14 => Self::ProxyCredential(source.draw()),
+            15 => Self::Certificates(source.draw()),
+            16 => Self::Peer(source.draw()),
+            _ => Self::Manual(source.draw()),
+        }
+    }
+}
