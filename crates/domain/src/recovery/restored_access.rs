@@ -1,11 +1,15 @@
 //! Permissions and keys that a restored region has from its backup, and that may have been revoked since.
 //!
-//! The region cannot know what was revoked. It lists the candidates, for an operator to compare with the
-//! audit trail.
+//! The region cannot know what was revoked after the end of its backup store and audit archive. It lists the
+//! candidates, for an operator to compare with other records.
 
-use crate::State;
+use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKeyStatus, AccountStatus};
+use crate::model::key::Key;
+use crate::model::proxy_store::ProxyStore;
 use crate::vocabulary::{IamKind, Timestamp};
+use crate::{Row, State};
+use std::fmt::Display;
 
 /// Maximum ids listed for each kind.
 const IDS_MAX: usize = 100;
@@ -25,24 +29,6 @@ pub struct RestoredAccess {
     pub corrected_by_peers: bool,
 }
 
-impl RestoredAccess {
-    fn of<T>(
-        kind: &'static str,
-        risk: &'static str,
-        mut rows: impl Iterator<Item = T>,
-        id: impl Fn(T) -> String,
-    ) -> Self {
-        let ids: Vec<String> = rows.by_ref().take(IDS_MAX).map(id).collect();
-        Self {
-            kind,
-            risk,
-            count: ids.len() + rows.count(),
-            ids,
-            corrected_by_peers: false,
-        }
-    }
-}
-
 impl State {
     /// Lists, by kind, the items that this region still has from before its restore. Empty if it was never
     /// restored.
@@ -50,99 +36,200 @@ impl State {
         let Some(region) = self.region().filter(|region| region.as_of.is_some()) else {
             return Vec::new();
         };
-        // Earlier releases did not record the time, so everything is a candidate then.
-        let until = region.restored_at.unwrap_or(Timestamp(u64::MAX));
-        // Where all regions were restored, no peer knows more than a backup.
-        let corrected_by_peers = self.sites().next().is_some() && !self.has_reformed_council();
-        let identities = self.identities_created_until(until).into_iter();
-        let identities = identities.map(|access| RestoredAccess {
-            corrected_by_peers,
-            ..access
-        });
-        let all = self.key_access_created_until(until).into_iter().chain(identities);
-        let all = all.chain(self.proxy_access_created_until(until));
-        all.filter(|access| access.count > 0).collect()
+
+        let mut candidates = Candidates {
+            state: self,
+            // Earlier releases did not record the time, so everything is a candidate then.
+            until: region.restored_at.unwrap_or(Timestamp(u64::MAX)),
+            // Where all regions were restored, no peer knows more than a backup.
+            has_informed_peers: self.sites().next().is_some() && !self.has_reformed_council(),
+            kinds: Vec::new(),
+        };
+        for row in self.rows() {
+            candidates.row(&row);
+        }
+        candidates.kinds
+    }
+}
+
+/// Collects the items that existed at the time of the restore.
+struct Candidates<'a> {
+    state: &'a State,
+    until: Timestamp,
+    has_informed_peers: bool,
+    kinds: Vec<RestoredAccess>,
+}
+
+impl Candidates<'_> {
+    fn row(&mut self, row: &Row) {
+        match row {
+            // The state does not list certificates, so the region stands for all of them.
+            Row::Region(region) => self.add_shared(
+                "sets of accepted certificates",
+                "reduced by a revocation",
+                &region.name,
+            ),
+            Row::Peer(peer) => self.add("paired regions", "unpaired", &peer.name),
+            Row::Key(key) => self.key(key),
+            Row::Material(row) => {
+                let is_imported = row.imported.is_some() && row.wrapped.is_some();
+                if is_imported && self.state.key(&row.key).is_some_and(|key| self.includes(key)) {
+                    self.add(
+                        "imported key materials",
+                        "deleted",
+                        format_args!("{}/{}", row.key, row.material_id),
+                    );
+                }
+            }
+            Row::Grant(row) if row.creation_date <= self.until => {
+                self.add(
+                    "grants",
+                    "revoked or retired",
+                    format_args!("{}/{}", row.key, row.id),
+                );
+            }
+            Row::Alias(row) if row.last_updated_date <= self.until => {
+                self.add(
+                    "aliases",
+                    "deleted or moved",
+                    format_args!("{}/{}", row.account, row.alias),
+                );
+            }
+            Row::Account(row) if row.status == AccountStatus::Active && row.creation_date <= self.until => {
+                self.add_shared("active accounts", "disabled or deleted", row.id);
+            }
+            Row::AccessKey(row)
+                if row.status == AccessKeyStatus::Active && row.creation_date <= self.until =>
+            {
+                self.add_shared("active access keys", "disabled or deleted", row.id);
+            }
+            Row::IamResource(row) if !row.deleted && row.creation_date <= self.until => {
+                self.iam_resource(row)
+            }
+            Row::ProxyStore(store) if store.creation_date <= self.until => self.proxy_store(store),
+            Row::ProtectedAccount(row) => self.add("protected accounts", "released", row.account),
+
+            // These are revoked already, or newer than the restore.
+            Row::Grant(_)
+            | Row::Alias(_)
+            | Row::Account(_)
+            | Row::AccessKey(_)
+            | Row::IamResource(_)
+            | Row::ProxyStore(_) => {}
+
+            // A restore disconnects every key store, and the others are copies that their sources send again.
+            Row::KeyStore(_) | Row::ProviderKeys(_) | Row::PeerAlias(_) | Row::Resolution(_) => {}
+
+            // These give no access.
+            Row::WrappingKey(_)
+            | Row::HpkeKey(_)
+            | Row::Tombstone(_)
+            | Row::Outbox(_)
+            | Row::Answer(_)
+            | Row::ImportParameters(_)
+            | Row::KeyUsage(_)
+            | Row::Ballot(_)
+            | Row::Loss(_)
+            | Row::Aside(_)
+            | Row::Block(_)
+            | Row::PeerBlock(_)
+            | Row::LastUse(_)
+            | Row::DeletedHsmKey(_)
+            | Row::EncryptionCount(_)
+            | Row::KeyHierarchy(_)
+            | Row::Endpoints(_)
+            | Row::WaitingMaterial(_)
+            | Row::KmipRegion(_)
+            | Row::RevocationList(_)
+            | Row::Adoption(_)
+            | Row::LostRevocation(_) => {}
+        }
     }
 
-    fn key_access_created_until(&self, until: Timestamp) -> Vec<RestoredAccess> {
-        let keys = || {
-            let keys = self.keys();
-            keys.filter(move |key| {
-                key.creation_date <= until && key.deletion.is_none() && !self.is_partner_copy(key)
-            })
-        };
-        let enabled = keys().filter(|key| key.enabled);
-        let tagged = keys().filter(|key| !key.tags.is_empty());
-        let imported = keys().flat_map(|key| self.materials_of(key.name, 0));
-        let imported = imported.filter(|row| row.imported.is_some() && row.wrapped.is_some());
-        let grants = self.grants.values().filter(|row| row.creation_date <= until);
-        let aliases = self.aliases.values().filter(|row| row.last_updated_date <= until);
-        vec![
-            RestoredAccess::of("enabled keys", "disabled or deleted", enabled, |key| {
-                key.name.to_string()
-            }),
-            RestoredAccess::of("key policies", "replaced", keys(), |key| key.name.to_string()),
-            RestoredAccess::of("grants", "revoked or retired", grants, |row| {
-                format!("{}/{}", row.key, row.id)
-            }),
-            RestoredAccess::of("aliases", "deleted or moved", aliases, |row| {
-                format!("{}/{}", row.account, row.alias)
-            }),
-            RestoredAccess::of("tagged keys", "untagged", tagged, |key| key.name.to_string()),
-            RestoredAccess::of("imported key materials", "deleted", imported, |row| {
-                format!("{}/{}", row.key, row.material_id)
-            }),
-        ]
+    fn includes(&self, key: &Key) -> bool {
+        key.creation_date <= self.until && key.deletion.is_none() && !self.state.is_partner_copy(key)
     }
 
-    fn proxy_access_created_until(&self, until: Timestamp) -> [RestoredAccess; 2] {
-        let stores = || {
-            self.proxy_stores()
-                .filter(move |store| store.creation_date <= until)
+    fn key(&mut self, key: &Key) {
+        if !self.includes(key) || key.is_disabled_kmip_object() {
+            return;
+        }
+        if key.kmip.is_some() {
+            self.add("KMIP objects", "revoked or destroyed", key.name);
+            return;
+        }
+
+        if key.enabled {
+            self.add("enabled keys", "disabled or deleted", key.name);
+        }
+        self.add("key policies", "replaced", key.name);
+        if !key.tags.is_empty() {
+            self.add("tagged keys", "untagged", key.name);
+        }
+    }
+
+    fn iam_resource(&mut self, row: &IamResource) {
+        let kind = match row.kind() {
+            IamKind::User => "users",
+            IamKind::Group => "groups",
+            IamKind::Role => "roles",
+            IamKind::Policy => "managed policies",
+            IamKind::Provider => "OIDC providers",
         };
-        let offers = stores().flat_map(|store| store.keys.iter().map(move |offer| (store, offer)));
-        let credentials = stores().flat_map(|store| store.credentials.iter().map(move |held| (store, held)));
-        let credentials = credentials.filter(|(_, held)| held.creation_date <= until);
-        [
-            RestoredAccess::of(
+        self.add_shared(kind, "deleted or restricted", row.arn());
+
+        for device in &row.kmip_devices {
+            let fingerprint = device.fingerprint.map(|byte| format!("{byte:02x}")).concat();
+            self.add_shared("KMIP devices", "removed", fingerprint);
+        }
+    }
+
+    fn proxy_store(&mut self, store: &ProxyStore) {
+        let name = &store.name;
+        for offer in &store.keys {
+            self.add(
                 "keys offered by proxy stores",
                 "withdrawn",
-                offers,
-                |(store, offer)| format!("{}/{}", store.name, offer.key_id),
-            ),
-            RestoredAccess::of(
-                "proxy store credentials",
-                "removed",
-                credentials,
-                |(store, held)| format!("{}/{}", store.name, held.access_key_id),
-            ),
-        ]
+                format_args!("{name}/{}", offer.key_id),
+            );
+        }
+
+        for held in &store.credentials {
+            if held.creation_date <= self.until {
+                self.add(
+                    "proxy store credentials",
+                    "removed",
+                    format_args!("{name}/{}", held.access_key_id),
+                );
+            }
+        }
     }
 
-    fn identities_created_until(&self, until: Timestamp) -> Vec<RestoredAccess> {
-        let accounts = self
-            .accounts()
-            .filter(|row| row.status == AccountStatus::Active && row.creation_date <= until);
-        let access_keys = self.access_keys();
-        let access_keys =
-            access_keys.filter(|row| row.status == AccessKeyStatus::Active && row.creation_date <= until);
-        let iam = |kind: IamKind, name| {
-            let rows = self.iam_resources.values();
-            let rows = rows.filter(|row| row.kind() == kind && !row.deleted && row.creation_date <= until);
-            RestoredAccess::of(name, "deleted or restricted", rows, |row| row.arn())
+    /// Adds an item that only this region may have revoked.
+    fn add(&mut self, kind: &'static str, risk: &'static str, id: impl Display) {
+        self.count(kind, risk, false, &id);
+    }
+
+    /// Adds an item whose revocations are sent to the peers.
+    fn add_shared(&mut self, kind: &'static str, risk: &'static str, id: impl Display) {
+        self.count(kind, risk, self.has_informed_peers, &id);
+    }
+
+    fn count(&mut self, kind: &'static str, risk: &'static str, corrected_by_peers: bool, id: &dyn Display) {
+        let Some(access) = self.kinds.iter_mut().find(|access| access.kind == kind) else {
+            self.kinds.push(RestoredAccess {
+                kind,
+                risk,
+                count: 1,
+                ids: vec![id.to_string()],
+                corrected_by_peers,
+            });
+            return;
         };
-        vec![
-            RestoredAccess::of("active accounts", "disabled or deleted", accounts, |row| {
-                row.id.to_string()
-            }),
-            RestoredAccess::of("active access keys", "disabled or deleted", access_keys, |row| {
-                row.id.to_string()
-            }),
-            iam(IamKind::User, "users"),
-            iam(IamKind::Group, "groups"),
-            iam(IamKind::Role, "roles"),
-            iam(IamKind::Policy, "managed policies"),
-            iam(IamKind::Provider, "OIDC providers"),
-        ]
+
+        access.count += 1;
+        if access.ids.len() < IDS_MAX {
+            access.ids.push(id.to_string());
+        }
     }
 }
