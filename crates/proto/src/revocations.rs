@@ -1,7 +1,8 @@
 //! Whether each operation of KMS, IAM, KMIP and the admin API can take access away.
 //!
-//! A change without a declaration does not compile. KMS and admin operations have `option (access)` in proto/,
-//! and those of IAM and KMIP have a row here. Operations that change nothing, such as those of STS, need none.
+//! A change without a declaration does not compile. KMS and admin operations have `option (access)` in
+//! proto/, and those of IAM and KMIP have a row here. Operations that change nothing, such as those of STS,
+//! need none.
 //!
 //! Operations have the names of their audit records. Archives keep those records, so never change a name.
 
@@ -9,7 +10,7 @@ use std::collections::BTreeSet;
 
 use AccessEffect::{Clears, Edits, Keeps, Removes, Switches};
 
-/// What an operation can do to existing access.
+/// The possible effect of an operation on existing access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AccessEffect {
     /// It takes no access away, although it may add some.
@@ -65,7 +66,7 @@ const IAM_AND_KMIP: &[Declaration] = &[
     ("DeletePolicy", Removes),
     ("CreatePolicyVersion", Edits),
     ("SetDefaultPolicyVersion", Edits),
-    ("DeletePolicyVersion", Removes),
+    ("DeletePolicyVersion", Clears),
     ("PutUserPolicy", Edits),
     ("PutGroupPolicy", Edits),
     ("PutRolePolicy", Edits),
@@ -121,6 +122,19 @@ pub fn can_revoke(audit_operation_name: &str) -> bool {
     AccessEffect::of(audit_operation_name).can_revoke()
 }
 
+/// Whether an audited call may have revoked access: its operation can, and its parameters do not rule that
+/// out. `json_of` returns the JSON text of a request parameter.
+pub fn call_can_revoke(audit_operation_name: &str, json_of: impl Fn(&str) -> String) -> bool {
+    let is_set = |parameter: &str| json_of(parameter) == "true";
+    match (AccessEffect::of(audit_operation_name), audit_operation_name) {
+        (Switches, _) => !is_set("enabled") && json_of("status") != r#""Active""#,
+        (_, "CreatePolicyVersion") => is_set("setAsDefault"),
+        (_, "OfferKey") => !is_set("encrypt") || !is_set("decrypt"),
+        (_, "ProtectAccount") => is_set("off"),
+        (effect, _) => effect.can_revoke(),
+    }
+}
+
 /// Lists the operations that can take access away, in order of name. A name that two APIs share appears once.
 pub fn revoking_operations() -> impl Iterator<Item = &'static str> {
     let revoking = changes().filter(|(_, effect)| effect.can_revoke());
@@ -128,7 +142,8 @@ pub fn revoking_operations() -> impl Iterator<Item = &'static str> {
     names.into_iter()
 }
 
-/// Whether a change of IAM or KMIP has its declaration. The lists of those operations assert this at compile time.
+/// Whether a change of IAM or KMIP has its declaration. The lists of those operations assert this at compile
+/// time.
 pub const fn is_declared(audit_operation_name: &str) -> bool {
     let mut remaining = IAM_AND_KMIP;
     while let [(name, _), rest @ ..] = remaining {

@@ -22,6 +22,7 @@ mod copying;
 mod decisions;
 mod files;
 mod identity;
+mod later_revocations;
 mod payload;
 mod peers;
 mod rationing;
@@ -33,6 +34,7 @@ mod unsealing;
 
 pub use decisions::reasons;
 pub use files::{TrailFiles, TrailOpenError};
+pub use later_revocations::{LogEnd, later_revocations};
 pub use payload::{AuditPayload, Unaudited, non_empty_json};
 pub use peers::TrailService;
 pub(crate) use recording::Recording;

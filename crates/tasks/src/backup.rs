@@ -9,6 +9,7 @@ mod coverage;
 mod create;
 mod findings;
 mod inspection;
+mod later_changes;
 mod losses;
 mod manager;
 mod ownership;

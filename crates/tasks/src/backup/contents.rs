@@ -1,5 +1,6 @@
 //! Reads a backup with the region's root key, and verifies every frame, row and wrapped secret in it.
 
+use super::later_changes::LaterChanges;
 use super::{Backup, BackupStore, StoreError};
 use kms_backup::{Damage, Head, Reader, rows};
 use kms_crypto::CryptoError;
@@ -31,6 +32,8 @@ pub struct Contents {
     pub(super) seals: Vec<Seal>,
     /// The histories in the backup store that a restore of this state inherits or gives up.
     pub(super) settled: Vec<SettledHistory>,
+    /// The revocations that a restore of this state loses.
+    pub(super) later: LaterChanges,
 }
 
 /// The source of [`Contents`].
@@ -319,5 +322,6 @@ fn load(
         keyring,
         seals: Vec::new(),
         settled: Vec::new(),
+        later: LaterChanges::default(),
     })
 }

@@ -1,4 +1,5 @@
-//! Finds the key material that a restore or a takeover would leave behind in the backup store.
+//! Finds the key material and revocations that a restore or a takeover would leave behind in the backup
+//! store.
 
 use super::contents::{Origin, read_beside};
 use super::replay::{materials_added, replay};
@@ -9,11 +10,42 @@ use jiff::Timestamp;
 use kms_domain::State;
 use kms_domain::vocabulary::{KeyArn, MaterialId};
 use kms_keyring::Keyring;
+use kms_raft::Replay;
 use kms_text::count;
 use std::fmt;
 
 /// The most materials of one history that are named.
 const NAMED_MATERIALS_MAX: usize = 1_000;
+
+/// The newest state of a stored history that can be read.
+struct HistoryEnd {
+    replay: Replay,
+    /// The reason why the rest of the history cannot be read.
+    damage: Option<String>,
+}
+
+impl HistoryEnd {
+    async fn read(
+        store: &BackupStore,
+        history: &History,
+        keyring: &Keyring,
+        similar: &State,
+    ) -> Result<Self, String> {
+        let backup = history.backups.last().ok_or("it has no readable backup")?;
+        let contents = read_beside(store, backup, keyring, similar).await;
+        let mut contents = contents.map_err(|error| error.to_string())?;
+
+        let damage = match replay(store, &mut contents, None).await {
+            Ok(_) => None,
+            Err(ContentsError::BrokenLog(_, reason)) => Some(reason),
+            Err(error) => return Err(error.to_string()),
+        };
+        Ok(Self {
+            replay: contents.replay,
+            damage,
+        })
+    }
+}
 
 /// The key material that a stored history has and a state lacks.
 pub struct Loss {
@@ -25,20 +57,40 @@ pub struct Loss {
 impl Loss {
     /// Replays a history, and compares its end with `state`. This blocks.
     pub(super) async fn of(store: &BackupStore, history: History, keyring: &Keyring, state: &State) -> Self {
-        let read = async {
-            let backup = history
-                .backups
-                .last()
-                .ok_or_else(|| ContentsError::Refused("it has no readable backup".to_owned()))?;
-            let mut contents = read_beside(store, backup, keyring, state).await?;
-            replay(store, &mut contents, None).await?;
-            Ok(materials_added(state, contents.state()))
-        };
-        let materials = Box::pin(read).await.map_err(|error| match error {
-            ContentsError::BrokenLog(_, reason) => reason,
-            error => error.to_string(),
+        let end = Box::pin(HistoryEnd::read(store, &history, keyring, state)).await;
+        Self::at(end, history, state)
+    }
+
+    fn at(end: Result<HistoryEnd, String>, history: History, state: &State) -> Self {
+        let materials = end.and_then(|end| match end.damage {
+            Some(reason) => Err(reason),
+            None => Ok(materials_added(state, &end.replay.state)),
         });
         Self { history, materials }
+    }
+
+    /// Like [`Loss::of`] for the history that `contents` belongs to. It also records that history's later
+    /// revocations.
+    async fn of_own(store: &BackupStore, history: History, contents: &mut Contents) -> Self {
+        let state = &contents.replay.state;
+        let end = Box::pin(HistoryEnd::read(store, &history, &contents.keyring, state)).await;
+
+        let gap = match &end {
+            Ok(end) if end.replay.last.index >= contents.replay.last.index => {
+                contents.later.examine(state, &end.replay);
+                end.damage.as_deref()
+            }
+            Ok(end) => end
+                .damage
+                .as_deref()
+                .or(Some("it does not continue the restored state")),
+            Err(reason) => Some(reason.as_str()),
+        };
+        if let Some(reason) = gap {
+            contents.later.add_gap(format_args!("{history}: {reason}"));
+        }
+
+        Self::at(end, history, state)
     }
 
     pub(super) fn has_no_material(&self) -> bool {
@@ -107,7 +159,13 @@ pub fn compare_with_store<'a>(
     replayed_to: Option<u64>,
 ) -> LocalBoxFuture<'a, Result<Comparison, StoreError>> {
     // Boxing keeps the caller's crate from generating the store's code again.
-    Box::pin(compare(store, contents, replayed_to))
+    Box::pin(async move {
+        let comparison = compare(store, contents, replayed_to).await;
+        if let Err(error) = &comparison {
+            contents.later.add_gap(error);
+        }
+        comparison
+    })
 }
 
 async fn compare(
@@ -126,6 +184,11 @@ async fn compare(
         .as_ref()
         .map_or(timestamp(region.log_time.0), |own| own.ends_at);
 
+    contents.later.has_own_history = own.is_some();
+    for (_, error) in catalog.unreadable.iter().filter(|(file, _)| file.time > own_end) {
+        contents.later.add_gap(error);
+    }
+
     if let Some(own) = own {
         let mut settled = own.settled();
         let last = contents.replay.last;
@@ -134,9 +197,16 @@ async fn compare(
         if let Some(index) = replayed_to {
             // A region that still runs may have written entries that the replay did not check.
             settled.last_index = settled.last_index.min(index);
+
+            // A replay that stopped early may not have reached the newest backup, which has later
+            // revocations.
+            let examined = contents.later.examined_index();
+            if examined.is_some_and(|examined| examined < own.last_index) {
+                Loss::of_own(store, own, contents).await;
+            }
         } else if own.last_index > last.index || was_deposed {
             comparison.newer_until = Some(own.ends_at);
-            let loss = Loss::of(store, own, &contents.keyring, contents.state()).await;
+            let loss = Loss::of_own(store, own, contents).await;
             if !loss.has_no_material() {
                 comparison.losses.push(loss);
             }
@@ -154,6 +224,14 @@ async fn compare(
                 .settled_histories
                 .iter()
                 .any(|settled| settled.incarnation == history.incarnation);
+        if has_outlived {
+            // The states cannot be compared, because a row that another history lacks may never have existed
+            // there.
+            contents
+                .later
+                .add_gap(format_args!("{history} belongs to another incarnation"));
+        }
+
         let loss = Loss::of(store, history, &contents.keyring, contents.state()).await;
         if has_outlived || !loss.has_no_material() {
             comparison.losses.push(loss);

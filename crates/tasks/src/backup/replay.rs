@@ -134,6 +134,10 @@ async fn replay_log(
     match (stopped, &broken, until) {
         (Some(stopped), ..) => {
             discarded_materials = materials_added(&stopped.state, &contents.replay.state);
+            // A damaged segment may have left entries in the state that do not count as examined.
+            contents.replay.last.index = verified_index;
+            contents.later.examine(&stopped.state, &contents.replay);
+
             // The newest membership is kept, so that no node that joined later can rejoin.
             contents.replay = Replay {
                 members: contents.replay.members.clone(),

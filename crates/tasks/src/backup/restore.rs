@@ -15,6 +15,7 @@ use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
 use kms_seal::Seal;
 use kms_service::audit;
 use kms_storage::DataFolder;
+use kms_text::count;
 
 /// A summary of a completed restore.
 #[derive(Debug)]
@@ -58,7 +59,9 @@ pub async fn restore(
         keyring,
         seals,
         mut settled,
+        later,
     } = contents;
+    let lost_revocations = later.finish(config, &replay).await;
     let mut state = replay.state;
     let log_index = replay.last.index;
     let members = replay.members;
@@ -87,9 +90,10 @@ pub async fn restore(
     }
 
     let incarnation = keyring.generate_incarnation(&state, now)?;
-    let state = state
+    let mut state = state
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
+    state.store_lost_revocations(lost_revocations);
 
     let disk = DataFolder::begin_restore(
         &config.data_dir,
@@ -157,5 +161,14 @@ fn access_warning(state: &State) -> String {
         None => "Blocks that were added since are lost: add them again.",
     };
     lines.push(format!("{blocks} `kmsctl disaster review` lists all this again."));
+
+    let lost = state.outstanding_revocations(None).count();
+    if lost > 0 {
+        lines.push(format!(
+            "\nThe list of lost revocations has {}. `kmsctl disaster revocations list` shows it, and `kmsctl \
+             status` fails until each item is applied or discarded.",
+            count(lost, "item")
+        ));
+    }
     lines.join("\n")
 }

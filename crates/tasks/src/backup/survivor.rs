@@ -93,6 +93,7 @@ async fn read(
 
     Ok(Contents {
         settled: Vec::new(),
+        later: Default::default(),
         replay,
         origin: Origin::Survivor(folder.to_owned()),
         keyring,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kms_proto::admin::v1::{AuditEvent, AuditFilter, RegionStatusResponse, SearchAuditTrailRequest};
-use kms_proto::revocations::AccessEffect;
+use kms_proto::revocations::call_can_revoke;
 use kms_text::count;
 use kms_trail::archive::{self, Checks, Restore, Stream, StreamReport};
 use kms_trail::{Event, INTENT, link_of};
@@ -79,17 +79,6 @@ struct Changes {
     /// The nodes of the incarnation that were added, and those that were removed with the time of that.
     added: BTreeSet<u64>,
     removed: BTreeMap<u64, u64>,
-}
-
-/// Whether the call may have revoked access: its operation can, and its parameters do not rule that out.
-fn is_revocation(name: &str, parameters: &Value) -> bool {
-    match (AccessEffect::of(name), name) {
-        (AccessEffect::Switches, _) => parameters["enabled"] != true && parameters["status"] != "Active",
-        (_, "CreatePolicyVersion") => parameters["setAsDefault"] == true,
-        (_, "OfferKey") => parameters["encrypt"] != true || parameters["decrypt"] != true,
-        (_, "ProtectAccount") => parameters["off"] == true,
-        (effect, _) => effect.can_revoke(),
-    }
 }
 
 impl Change {
@@ -174,7 +163,7 @@ impl Changes {
             return;
         }
 
-        if is_revocation(name, &parameters) {
+        if call_can_revoke(name, |parameter| parameters[parameter].to_string()) {
             if self.revocations.len() < LISTED_MAX {
                 let change = Change::new(&event, &parameters, line);
                 self.revocations

@@ -1,0 +1,69 @@
+//! Collects the revocations that the backup store and the audit archive have beyond a restored state.
+
+use kms_domain::State;
+use kms_domain::model::lost_revocations::Revocation;
+use kms_platform::config::Config;
+use kms_raft::Replay;
+use kms_service::audit::{LogEnd, later_revocations};
+use std::fmt::Display;
+
+/// The findings of a restore about the time after its state.
+#[derive(Default)]
+pub(super) struct LaterChanges {
+    /// The newest state of the restored incarnation that was examined.
+    examined: Option<LogEnd>,
+    /// The revocations that only that state has.
+    found: Vec<Revocation>,
+    /// An item for each part of the backup store that could not be examined.
+    gaps: Vec<Revocation>,
+    /// Whether the backup store has files of the restored incarnation.
+    pub(super) has_own_history: bool,
+}
+
+impl LaterChanges {
+    /// Records the revocations of a state that descends from `restored`, unless a newer one was examined.
+    pub(super) fn examine(&mut self, restored: &State, later: &Replay) {
+        if self.examined_index() < Some(later.last.index) {
+            self.examined = Some(end_of(later));
+            self.found = restored.revocations_until(&later.state);
+        }
+    }
+
+    /// The last log entry that was examined.
+    pub(super) fn examined_index(&self) -> Option<u64> {
+        self.examined.map(|end| end.index)
+    }
+
+    /// Records why some revocations may be missing from the list.
+    pub(super) fn add_gap(&mut self, reason: impl Display) {
+        self.gaps.push(Revocation::Manual(format!(
+            "Look for revocations in the audit trail, because the restore could not check the whole backup \
+             store: {reason}"
+        )));
+    }
+
+    /// Returns everything that was found, and adds the calls that only the audit archive has.
+    pub(super) async fn finish(mut self, config: &Config, restored: &Replay) -> Vec<Revocation> {
+        let Some(region) = restored.state.region() else {
+            return Vec::new();
+        };
+
+        let had_store =
+            config.backup.is_some() || region.backup_store.is_some() || region.covered_at.is_some();
+        if had_store && !self.has_own_history && self.gaps.is_empty() {
+            self.add_gap("the node's configuration names no store that has the restored incarnation's files");
+        }
+
+        let end = self.examined.unwrap_or_else(|| end_of(restored));
+        let archived = later_revocations(config, region, end).await;
+        let archived = archived.into_iter().map(Revocation::Manual);
+        self.gaps.into_iter().chain(self.found).chain(archived).collect()
+    }
+}
+
+fn end_of(replay: &Replay) -> LogEnd {
+    LogEnd {
+        index: replay.last.index,
+        time_ms: replay.state.log_time().0,
+    }
+}
