@@ -230,6 +230,13 @@ groups:
         annotations:
           summary: "A failover rolled back changes that {{ $labels.region }} had made to keys (count: {{ $value }})."
           runbook: "`kmsctl -c {{ $labels.region }} disaster review` lists them. Resolve them with `disaster adopt` or `disaster discard`: docs/runbooks/failback.md."
+      - alert: KmsRevocationsLost
+        expr: max by (region) (kms_lost_revocations) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "A restore of {{ $labels.region }} has undone revocations (count: {{ $value }})."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster revocations list` shows them. Apply or discard each: docs/runbooks/lost-disks.md."
       - alert: KmsRegionFenced
         expr: max by (region) (kms_region_fenced) == 1
         for: 5m

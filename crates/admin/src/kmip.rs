@@ -127,7 +127,9 @@ impl AdminCall {
         }
 
         let is_recoverable = view.state.key(&key).is_some_and(|key| {
-            key.deletion.is_some() || (!key.is_replica() && key.reported_kmip_state().is_some())
+            key.deletion.is_some()
+                || key.is_disabled_kmip_object()
+                || (!key.is_replica() && key.reported_kmip_state().is_some())
         });
         if !request.activate || is_recoverable {
             let changed = self.command(&request, Command::RecoverKmipObject(key)).await?;

@@ -7,6 +7,7 @@ pub(crate) mod failback;
 pub(crate) mod failover;
 mod first_heartbeats;
 pub(crate) mod lift_fence;
+pub(crate) mod lost_revocations;
 mod readiness;
 pub(crate) mod refound_council;
 pub(crate) mod remake_replicas;

@@ -53,6 +53,8 @@ catalog! {
     NoQuorum = "no_quorum", "kms_raft_leads", "KmsRegionLeaderless", "runbooks/lost-quorum";
     /// The nodes that respond have empty data folders.
     NotBootstrapped = "not_bootstrapped", "kms_serving", "KmsRegionDown", "operations/setup";
+    /// A restore has undone revocations that no operator has applied or discarded yet.
+    LostRevocations = "lost_revocations", "kms_lost_revocations", "KmsRevocationsLost", "runbooks/lost-disks";
     /// The region was restored or rolled back, and may not use its keys yet.
     Fenced = "fenced", "kms_region_fenced", "KmsRegionFenced", "runbooks/lost-disks";
     /// A context has no usable operator certificate, or a certificate was rejected.

@@ -1,8 +1,9 @@
 //! A node that cannot know whether an object exists must not report that it is absent.
 
 use super::*;
+use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered};
 use kms_harness::restore::{plan_first, restore_on};
-use kms_harness::seals::sealed_reason;
+use kms_harness::seals::{assert_fails, sealed_reason};
 
 const OTHER: &str = "eu-west-1";
 
@@ -50,6 +51,58 @@ async fn sealed_or_fenced_node_never_answers_not_found() -> anyhow::Result<()> {
     cluster.kmsctl(&["--context", REGION, "region", "unfence", "--yes"])?;
     assert_eq!(client.locate(&[name("saved")]).await?, [saved.as_str()]);
     assert_eq!(client.get(&saved).await?, [1; 32]);
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn destroy_that_a_restore_lost_is_applied_as_a_disable() -> anyhow::Result<()> {
+    let mut cluster = TestCluster::make("kmip-lost-destroy", &[REGION], 1, |_| ()).await?;
+    let store = in_folder(&cluster.folder().join("backup-store"))?;
+    let node = &cluster.nodes()[0];
+    configure(&cluster, &store)?;
+    enable(&cluster, node)?;
+    cluster.bring_up().await?;
+    cluster.create_administrator(ACCOUNT).await?;
+
+    let files = add_client(&cluster, "orders", "orders")?;
+    let mut client = Client::connect(&cluster, node, &files).await?;
+    let destroyed = client.add(register_key(&[1; 32], &[])).await?;
+    let kept = client.add(register_key(&[2; 32], &[])).await?;
+    let backup = cluster.folder().join("kmip.backup").display().to_string();
+    cluster.kmsctl(&["backup", "create", "--out", &backup])?;
+    client
+        .call(on(&destroyed, Revoke, [revocation_reason(2)]))
+        .await?;
+    client.call(on(&destroyed, Destroy, [])).await?;
+    wait_until_covered(&cluster, REGION).await?;
+    cluster.kill(node)?;
+
+    let restored = plan_first(&mut cluster, REGION)?;
+    configure(&cluster, &store)?;
+    enable(&cluster, &restored)?;
+    restore_on(&cluster, REGION, &restored, ["--from", &backup]).await?;
+    assert_fails(
+        cluster.kmsctl(&["region", "unfence"]),
+        &["Disable KMIP object", &destroyed, "as compromised"],
+    );
+    let applied = cluster.kmsctl(&["disaster", "revocations", "apply", "--all"])?;
+    assert!(applied.contains("applied 2 revocations"), "{applied}");
+    cluster.kmsctl(&["region", "unfence", "--yes"])?;
+
+    let mut client = Client::connect(&cluster, &restored, &files).await?;
+    refused(
+        &mut client,
+        on(&destroyed, Get, []),
+        Reason::PermissionDenied,
+        "is disabled",
+    )
+    .await?;
+    assert_eq!(client.get(&kept).await?, [2; 32]);
+
+    cluster.kmsctl(&["kmip", "recover", &destroyed])?;
+    assert_eq!(client.get(&destroyed).await?, [1; 32]);
+    assert!(cluster.kmsctl(&["kmip", "list"])?.contains("Compromised"));
     cluster.passed();
     Ok(())
 }

@@ -72,6 +72,7 @@ rules! {
     EvaluateAccessSamples: Auditor;
     ListAccessSamples: Auditor;
     ListAuditArchive: Auditor;
+    ListLostRevocations: Auditor;
     ReadAuditArchive: Auditor;
     ReadAuditTrail: Auditor;
     SearchAuditTrail: Auditor;
@@ -171,6 +172,7 @@ rules! {
         |call, _| only_if(call.enabled, format!("Enable access key {:?}.", call.access_key_id));
     SetAccountStatus: Operator,
         |call, _| only_if(call.enabled, format!("Enable account {:?}.", call.account_id));
+    SettleLostRevocations: Operator, subjects::settle_lost_revocations;
     UnblockIdentity: Operator,
         |call, _| always(format!(
             "Remove the block of {:?}{}.",

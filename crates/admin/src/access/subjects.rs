@@ -7,6 +7,7 @@
 use super::Subject;
 use crate::identities::parse_field;
 use crate::proxy_stores::key_id_in;
+use crate::recovery::lost_revocations;
 use kms_domain::State;
 use kms_proto::admin::v1;
 use kms_text::count;
@@ -86,6 +87,26 @@ pub(super) fn recover_kmip_object(request: &v1::RecoverKmipObjectRequest, _: &St
         ""
     };
     always(format!("Recover the destroyed KMIP object {id:?}{activation}."))
+}
+
+/// Applying never waits unless it can also grant access.
+pub(super) fn settle_lost_revocations(request: &v1::SettleLostRevocationsRequest, state: &State) -> Subject {
+    let selection = if request.all {
+        "all lost revocations".to_owned()
+    } else {
+        format!("the lost revocations {:?}", request.ids)
+    };
+    if !request.apply {
+        return always(format!(
+            "Discard {selection}, so that callers keep the access that was revoked."
+        ));
+    }
+
+    let selected = lost_revocations::select(state, request)?;
+    only_if(
+        selected.values().any(|revocation| revocation.can_grant(state)),
+        format!("Apply {selection}, including policies or other settings that can also grant access."),
+    )
 }
 
 pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -> Subject {

@@ -101,6 +101,7 @@ impl AdminCall {
             kmip_problems: Default::default(),
             keys_without_primary: None,
             keys_with_rolled_back_changes: None,
+            lost_revocations: state.outstanding_revocations(None).take(1).count() as u64,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
 
@@ -161,6 +162,7 @@ fn fence_cause(state: &State) -> Option<&'static str> {
 fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1::NodeHealth {
     health.keys_without_primary = Some(state.orphans().count() as u64);
     health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
+    health.lost_revocations = state.outstanding_revocations(None).count() as u64;
     for problem in crate::kmip_problems(state, now).into_values().flatten() {
         *health.kmip_problems.entry(problem.to_owned()).or_default() += 1;
     }

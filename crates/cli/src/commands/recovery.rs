@@ -5,6 +5,7 @@ pub(crate) mod council;
 pub(crate) mod drill;
 pub(crate) mod failback;
 pub(crate) mod failover;
+pub(crate) mod lost_revocations;
 pub(crate) mod readiness;
 pub(crate) mod refound;
 pub(crate) mod restored_access;

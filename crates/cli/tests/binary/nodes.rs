@@ -251,6 +251,8 @@ impl Admin for Service {
         read_audit_archive: admin::ReadAuditArchiveRequest => admin::ReadAuditArchiveResponse,
         copy_audit_trail: admin::CopyAuditTrailRequest => admin::CopyAuditTrailResponse { caught_up: true, finished: true },
         acknowledge_audit_trail_loss: admin::AcknowledgeAuditTrailLossRequest => admin::AcknowledgeAuditTrailLossResponse,
+        list_lost_revocations: admin::ListLostRevocationsRequest => admin::ListLostRevocationsResponse,
+        settle_lost_revocations: admin::SettleLostRevocationsRequest => admin::SettleLostRevocationsResponse,
         lift_fence: admin::LiftFenceRequest => admin::LiftFenceResponse,
         unseal: admin::UnsealRequest => admin::UnsealResponse,
         export_seals: admin::ExportSealsRequest => admin::ExportSealsResponse,

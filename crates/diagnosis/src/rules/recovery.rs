@@ -10,10 +10,12 @@ use crate::{Problem, ProblemKind};
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
     if region.is_fenced() {
         // A restored region's keys have no primary until the fence is lifted.
-        return vec![fenced(topology, region)];
+        let lost = lost_revocations(topology, region);
+        return lost.into_iter().chain([fenced(topology, region)]).collect();
     }
     let problems = [
         split_brain(topology, region),
+        lost_revocations(topology, region),
         keys_without_primary(topology, region),
         rolled_back_changes(topology, region),
     ];
@@ -135,6 +137,24 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
 
 /// The feature level from which a fenced region accepts revocations of identities.
 const FENCED_REVOCATIONS_LEVEL: u32 = 14;
+
+fn lost_revocations(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let items = positive_count(region, |health| Some(health.lost_revocations))?;
+    let summary = format!(
+        "{} was restored, and its list of lost revocations has {}.",
+        region.name,
+        count(items, "item")
+    );
+
+    let problem = Problem::failing(ProblemKind::LostRevocations, region, summary)
+        .effect("Unless the region is fenced, callers can use access that was revoked.")
+        .advice("Settle each item with `kmsctl disaster revocations apply` or `discard`.")
+        .run(
+            "list them",
+            [topology.command(region, &["disaster", "revocations", "list"])],
+        );
+    Some(problem)
+}
 
 fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let name = &region.name;

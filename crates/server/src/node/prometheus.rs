@@ -131,6 +131,7 @@ kms_split_brain_peers Reachable peer regions whose failover decisions conflict w
 kms_stand_in_incomplete 1 if a stand-in partner or a load balancer is not set up to keep revocations in force.
 kms_stand_in_requests_total Requests that the node handled in place of the region that they were signed for.
 kms_standing_in Regions for which the node has stood in during the last minute.
+kms_lost_revocations Revocations that a restore has undone, and that were not applied or discarded yet.
 kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
 kms_uptime_seconds Time since the node started.
 kms_wrapping_keys_retiring Wrapping keys that have been replaced, but not erased yet.

@@ -179,6 +179,11 @@ async fn history_outlives_every_disk_of_the_region() -> anyhow::Result<()> {
     eprintln!("{printed}");
     assert!(printed.contains("has 4 revocations") && printed.contains("is complete until"));
 
+    // The stored list has them too, whether they came from the archived log or from the audit archive.
+    let stored = cluster.kmsctl(&["disaster", "revocations", "list"])?;
+    assert!(stored.contains(&late) && stored.contains(grant), "{stored}");
+    assert!(!stored.contains("could not check"), "{stored}");
+
     // The restored region trusts the key that it had before.
     through.wait_for(&["--event", "RegionRestored"]).await?;
     assert_eq!(through.intact(&[])?.len(), 4);

@@ -52,6 +52,7 @@ const FOR_AUDITORS: &[&str] = &[
     "EvaluateAccessSamples",
     "ListAccessSamples",
     "ListAuditArchive",
+    "ListLostRevocations",
     "ReadAuditArchive",
     "ReadAuditTrail",
     "SearchAuditTrail",
@@ -309,6 +310,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         ResetKeyPolicy: ResetKeyPolicyRequest {};
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: true };
         SetAccountStatus: SetAccountStatusRequest { enabled: true };
+        SettleLostRevocations: SettleLostRevocationsRequest { all: true };
         UnblockIdentity: UnblockIdentityRequest {};
         UnpairRegion: UnpairRegionRequest {};
         BeginRootKeyRotation: BeginRootKeyRotationRequest {};
@@ -330,6 +332,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         RequireBackup: RequireBackupRequest { required: true };
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: false };
         SetAccountStatus: SetAccountStatusRequest { enabled: false };
+        SettleLostRevocations: SettleLostRevocationsRequest { all: true, apply: true };
         Unseal: UnsealRequest {};
     }
     for call in every_call()? {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::drill::Drill;
 use super::failback;
 use super::failback::{Discard, GiveBack, KeySelection, Settle};
+use super::lost_revocations::{self, RevocationsCommand};
 use super::readiness::Readiness;
 use crate::commands::recovery::council::approval_instructions;
 use crate::confirm::confirm;
@@ -35,6 +36,9 @@ pub(crate) enum DisasterCommand {
     Promote(Promote),
     /// Readmit a region that was restored from a backup to the council
     Readmit(Readmit),
+    /// List, apply or discard the revocations that a restore has undone
+    #[command(subcommand)]
+    Revocations(RevocationsCommand),
     /// Allow the owner of a restored key to cancel its deletion
     #[command(after_help = "\
 A restored region schedules a key for deletion when a peer reports that the key was destroyed after the
@@ -183,7 +187,11 @@ impl DisasterCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
             Self::Promote(promote) => promote.run(session).await,
-            Self::Readmit(readmit) => readmit.promote().run(session).await,
+            Self::Readmit(readmit) => {
+                lost_revocations::show(lost_revocations::connect_to(session, &readmit.region)).await;
+                readmit.promote().run(session).await
+            }
+            Self::Revocations(command) => command.run(session).await,
             Self::Reprieve { key, reason } => reprieve(session, key, reason).await,
             Self::Readiness(readiness) => readiness.run(session).await,
             Self::Drill(drill) => drill.run(session).await,

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::commands::audit::revocations::Revocations;
 use crate::commands::recovery::council::approval_instructions;
+use crate::commands::recovery::lost_revocations;
 use crate::commands::recovery::restored_access::report;
 use crate::confirm::confirm;
 use crate::failure::Failure;
@@ -45,6 +46,10 @@ const FENCE: &[Column] = &[
 impl Unfence {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let before = self.send(session, true).await?;
+        if before.as_of.is_some() {
+            lost_revocations::show(session.admin(TIMEOUT)).await;
+        }
+
         if !self.dry_run && before.fenced && self.break_glass.as_deref() != Some("") {
             confirm(&warning(&before), self.yes)?;
         }

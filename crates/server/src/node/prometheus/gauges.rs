@@ -79,6 +79,7 @@ fn read_rows(state: &State) {
             .set(number(rows as u64) / number(rows_max as u64));
     }
     gauge!("kms_keys_without_primary").set(number(state.orphans().count() as u64));
+    gauge!("kms_lost_revocations").set(number(state.outstanding_revocations(None).count() as u64));
     gauge!("kms_undone_changes").set(number(state.rolled_back_changes().count() as u64));
     gauge!("kms_outbox_rows").set(number(state.outbox_len() as u64));
 }

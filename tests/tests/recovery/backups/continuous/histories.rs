@@ -221,6 +221,17 @@ async fn region_restored_without_its_store_does_not_supersede_newer_keys() -> an
     offline(&scene.cluster, "restore", &["--from", text(&file)])?;
     configure(&scene.cluster, &scene.sections)?;
     start_restored(&scene.cluster).await?;
+    let listed = scene.cluster.kmsctl(&["disaster", "revocations", "list"])?;
+    assert!(
+        listed.contains("could not check the whole backup store"),
+        "{listed}"
+    );
+    assert_fails(
+        scene
+            .cluster
+            .kmsctl(&["disaster", "revocations", "apply", "--all"]),
+        &["could not be applied"],
+    );
     scene
         .expect(
             "backup_store_conflict",

@@ -2,7 +2,7 @@
 
 use super::{LOST, PAGE, lose_all_disks, offline, start_requiring, start_restored};
 use crate::recovery::backups::run;
-use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt, reported};
 use kms_harness::continuous_backup::{in_folder, stored_files, wait_until_covered};
 use kms_harness::imports::{import, prepare_import};
 use kms_harness::ledger::{decrypt, within};
@@ -28,7 +28,7 @@ async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::R
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
     let later = create_key(&mut kms, false).await?;
     let mistake = DeleteImportedKeyMaterialRequest {
-        key_id,
+        key_id: key_id.clone(),
         ..Default::default()
     };
     kms.delete_imported_key_material(within(mistake, CALL)).await?;
@@ -70,6 +70,22 @@ async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::R
     let mut kms = any_kms(&cluster, LOST)?;
     assert_eq!(decrypt(&mut kms, &ciphertext).await?, b"kept");
     assert!(describe(&mut kms, &later).await.is_err());
+
+    // There is no audit archive, so the deletion is known only from the discarded log.
+    let report = reported(&cluster, "lost_revocations", "1 item").await?;
+    let is_failing = |problem: &serde_json::Value| {
+        problem["Code"] == "lost_revocations" && problem["Severity"] == "failing"
+    };
+    assert!(report["Problems"].as_array().unwrap().iter().any(is_failing));
+    let revocations = |words: &[&str]| cluster.kmsctl(&[&["disaster", "revocations"], words].concat());
+    let listed = revocations(&["list"])?;
+    assert!(
+        listed.contains("Disable key") && listed.contains(&key_id),
+        "{listed}"
+    );
+    assert_fails(revocations(&["apply", "1", "2"]), &["no lost revocation 2"]);
+    revocations(&["discard", "1"])?;
+    assert!(revocations(&["list"])?.contains("no lost revocations"));
 
     // The restored region is backed up promptly, so a second restore follows its history and not the old one.
     let newest = create_key(&mut kms, false).await?;

@@ -220,6 +220,12 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
         "seals_differ" => vec![operator.add_shares(region)],
         "revocation_missing" => vec!["kmsctl certificates revoke topology.toml --out prod".to_owned()],
         "protection_incomplete" if !problem.summary.contains('`') => vec![APPLY.to_owned()],
+        "lost_revocations" => {
+            // Applying fails if an item needs a check by hand.
+            let command = format!("kmsctl -c {region} disaster revocations");
+            drop(operator.terminal.run(&format!("{command} apply --all")).await);
+            vec![format!("{command} discard --all")]
+        }
         "rolled_back_changes" => ["adopt", "discard"]
             .map(|verb| format!("kmsctl -c {region} disaster {verb} --all"))
             .into(),

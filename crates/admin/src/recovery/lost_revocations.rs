@@ -1,0 +1,106 @@
+//! Lists, applies or discards the revocations that a restore has undone.
+
+use crate::call::{AdminCall, QUORUM_TIMEOUT};
+use crate::identities::Page;
+use kms_domain::model::lost_revocations::{Revocation, SettleLostRevocation};
+use kms_domain::{Command, KmsError, State};
+use kms_platform::errors::OperationError;
+use kms_proto::admin::v1;
+use kms_service::change::AuthorizedChange;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+impl AdminCall {
+    /// Lists the lost revocations that are not in force.
+    pub(crate) async fn list_lost_revocations(
+        &self,
+        request: v1::ListLostRevocationsRequest,
+    ) -> Result<v1::ListLostRevocationsResponse, OperationError> {
+        self.scan(|state| {
+            let page = Page::of(
+                |after| state.outstanding_revocations(after),
+                |row| row.id,
+                |row| v1::LostRevocation {
+                    document: row.revocation.document(),
+                    ..describe(state, row.id, &row.revocation)
+                },
+                request.limit,
+                request.marker.as_deref(),
+            )?;
+            Ok(v1::ListLostRevocationsResponse {
+                revocations: page.entries,
+                truncated: page.next_marker.is_some(),
+                next_marker: page.next_marker,
+            })
+        })
+        .await
+    }
+
+    /// Applies or discards lost revocations in order. One that cannot be applied does not stop the others.
+    pub(crate) async fn settle_lost_revocations(
+        &self,
+        request: v1::SettleLostRevocationsRequest,
+    ) -> Result<v1::SettleLostRevocationsResponse, OperationError> {
+        let view = self.view().await?;
+        let mut state = State::clone(&view.state);
+        let mut response = v1::SettleLostRevocationsResponse::default();
+
+        for (id, revocation) in select(&view.state, &request)? {
+            let item = describe(&state, id, revocation);
+            if request.apply && item.obstacle.is_some() {
+                response.left.push(item);
+                continue;
+            }
+
+            let command = Command::SettleLostRevocation(SettleLostRevocation {
+                id,
+                applies: request.apply,
+            });
+            let changed = self
+                .step(|allowed| Ok(AuthorizedChange::new(allowed, command.clone())))
+                .await?;
+            state = changed.state().clone();
+            response.settled.push(v1::LostRevocation {
+                obstacle: None,
+                ..item
+            });
+        }
+
+        self.replication
+            .await_partners(None, Instant::now() + QUORUM_TIMEOUT)
+            .await;
+        Ok(response)
+    }
+}
+
+/// Returns the lost revocations that a request names, by number.
+pub(crate) fn select<'a>(
+    state: &'a State,
+    request: &v1::SettleLostRevocationsRequest,
+) -> Result<BTreeMap<u64, &'a Revocation>, KmsError> {
+    if request.all != request.ids.is_empty() {
+        return Err(KmsError::Validation("set either ids or all".to_owned()));
+    }
+    if request.all {
+        let rows = state.outstanding_revocations(None);
+        return Ok(rows.map(|row| (row.id, &row.revocation)).collect());
+    }
+
+    let find = |id: &u64| match state.lost_revocation(*id) {
+        Some(revocation) => Ok((*id, revocation)),
+        None => Err(KmsError::NotFound(format!(
+            "there is no lost revocation {id}: `kmsctl disaster revocations list` shows those that remain"
+        ))),
+    };
+    request.ids.iter().map(find).collect()
+}
+
+fn describe(state: &State, id: u64, revocation: &Revocation) -> v1::LostRevocation {
+    v1::LostRevocation {
+        id,
+        action: revocation.describe(state),
+        can_grant: revocation.can_grant(state),
+        obstacle: revocation.obstacle(state),
+        document: None,
+    }
+}

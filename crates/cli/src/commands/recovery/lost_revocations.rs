@@ -1,0 +1,166 @@
+//! `kmsctl disaster revocations`: lists, applies or discards the revocations that a restore has undone.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use kms_proto::admin::v1::{ListLostRevocationsRequest, SettleLostRevocationsRequest};
+use kms_text::count;
+use serde_json::Value;
+
+use crate::confirm::{confirm, is_interactive};
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::Column;
+use crate::pages::{self, Page};
+use crate::session::{Session, TIMEOUT};
+use crate::{json as message, output};
+
+/// The time limit for settling all revocations, each of which takes one log entry.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The size limit of a response, which can have a policy for each item.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+
+const COLUMNS: &[Column] = &[
+    ("ID", "/Id"),
+    ("CAN GRANT", "/CanGrant"),
+    ("ACTION", "/Action"),
+    ("NOTE", "/Obstacle"),
+];
+
+/// The subcommands of `kmsctl disaster revocations`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum RevocationsCommand {
+    /// List the lost revocations that are not in force; --output json includes their policies
+    List(Page),
+    /// Make lost revocations again; a deleted key or a destroyed KMIP object is only disabled
+    #[command(after_help = "\
+Exits with status 5 if some items cannot be applied. They stay listed, with a note that says what to do.")]
+    Apply(Selection),
+    /// Permanently discard lost revocations, and keep the access that they took away
+    Discard {
+        #[command(flatten)]
+        selection: Selection,
+        /// Do not ask for confirmation (there is no prompt without a terminal)
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+/// The lost revocations to apply or discard.
+#[derive(Args, Debug)]
+pub(crate) struct Selection {
+    /// Numbers that `kmsctl disaster revocations list` shows
+    #[arg(required_unless_present = "all", value_name = "ID")]
+    ids: Vec<u64>,
+    /// Select everything that `kmsctl disaster revocations list` shows
+    #[arg(long, conflicts_with = "ids")]
+    all: bool,
+}
+
+impl RevocationsCommand {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        match self {
+            Self::List(page) => {
+                let response = fetch(&session.admin(TIMEOUT)?, page).await?;
+                output::print(session.format(), &response, || {
+                    match pages::rows(&response, "Revocations") {
+                        [] => "no lost revocations are known".to_owned(),
+                        rows => output::list(rows, COLUMNS),
+                    }
+                })
+            }
+            Self::Apply(selection) => selection.settle(session, true).await,
+            Self::Discard { selection, yes } => {
+                if is_interactive(*yes) {
+                    confirm(
+                        "The revocations will be discarded, and callers keep the access that was revoked.",
+                        false,
+                    )?;
+                }
+                selection.settle(session, false).await
+            }
+        }
+    }
+}
+
+impl Selection {
+    async fn settle(&self, session: &Session, apply: bool) -> Result<(), Failure> {
+        let request = SettleLostRevocationsRequest {
+            ids: self.ids.clone(),
+            all: self.all,
+            apply,
+        };
+        let response = session
+            .admin(SETTLE_TIMEOUT)?
+            .call_large(request, RESPONSE_BYTES_MAX)
+            .await?;
+
+        let value = message::of(&response);
+        output::print(session.format(), &value, || {
+            let verb = if apply { "applied" } else { "discarded" };
+            let done = format!("{verb} {}", count(response.settled.len(), "revocation"));
+            match pages::rows(&value, "Left") {
+                [] => done,
+                left => format!("{done}; not applied:\n\n{}", output::list(left, COLUMNS)),
+            }
+        })?;
+
+        match response.left.len() {
+            0 => Ok(()),
+            left => Err(Failure::PartlyDone(format!(
+                "{} could not be applied: follow the notes above",
+                count(left, "revocation")
+            ))),
+        }
+    }
+}
+
+async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
+    let fetched = page.fetch("Revocations", async |limit, marker| {
+        let request = ListLostRevocationsRequest { limit, marker };
+        Ok(message::of(
+            &connection.call_large(request, RESPONSE_BYTES_MAX).await?,
+        ))
+    });
+    fetched.await
+}
+
+/// Shows a restored region's lost revocations on standard error, so that they appear even with `--yes` or
+/// JSON output. A failure is only a warning, because it must not prevent a recovery.
+pub(crate) async fn show(connection: Result<Connection, Failure>) {
+    let response = match connection {
+        Ok(connection) => fetch(&connection, &Page::ALL).await,
+        Err(failure) => Err(failure),
+    };
+
+    let text = match response
+        .as_ref()
+        .map(|response| pages::rows(response, "Revocations"))
+    {
+        Ok([]) => return,
+        Ok(rows) => format!(
+            "The restore has undone these revocations. Callers have that access from the moment the fence is \
+             lifted until you run `kmsctl disaster revocations apply` in the restored region.\n\n{}\n",
+            output::list(rows, COLUMNS)
+        ),
+        Err(failure) => format!(
+            "warning: cannot list the lost revocations, so run `kmsctl disaster revocations list` in the \
+             restored region: {failure}"
+        ),
+    };
+    output::print_stderr(&text);
+}
+
+/// Connects to a region through the context of that name, or else through another operator context of the
+/// region.
+pub(crate) fn connect_to(session: &Session, region: &str) -> Result<Connection, Failure> {
+    let contexts = session.config().contexts.iter();
+    let of_region = contexts.filter(|(_, context)| {
+        context.region.as_deref() == Some(region) && !context.admin_endpoints.is_empty()
+    });
+    let name = of_region
+        .map(|(name, _)| name.as_str())
+        .min_by_key(|name| *name != region);
+    session.admin_of(name.unwrap_or(region), TIMEOUT)
+}
