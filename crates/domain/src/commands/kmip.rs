@@ -251,7 +251,7 @@ fn check_not_destroyed(key: &Key) -> Result<(), KmsError> {
     Ok(())
 }
 
-pub(super) fn write(state: &State, mut key: Key, object: &KmipObject) -> Outcome {
+fn write(state: &State, mut key: Key, object: &KmipObject) -> Outcome {
     check_object(state, &key.name, object)?;
 
     // The new object was derived from the reported state, so it replaces the report.

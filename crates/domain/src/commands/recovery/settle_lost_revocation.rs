@@ -1,11 +1,15 @@
 //! Applies or discards a revocation that a restore has undone.
 
 use crate::commands::dispatch::dispatch;
+use crate::commands::identities::put_iam_resource;
 use crate::commands::{Outcome, kmip};
-use crate::model::key::KeyName;
+use crate::model::key::{Key, KeyName};
 use crate::model::lost_revocations::{Revocation, SettleLostRevocation};
+use crate::model::setting::{Setting, Value};
 use crate::multi_region::keys::linking::keep_linked;
+use crate::multi_region::merging::keys::write_settings;
 use crate::recovery::lost_revocations::remedy::Remedy;
+use crate::rules::identities::may_revoke_while_fenced;
 use crate::vocabulary::Timestamp;
 use crate::{Changes, Command, KmsError, Proposal, Reply, Row, RowKey, State};
 use std::sync::Arc;
@@ -45,12 +49,10 @@ fn apply(state: &State, time: Timestamp, revocation: &Revocation) -> Result<Chan
         Some(Remedy::Run(command)) => *command,
     };
 
-    // Without peers, no other region can have a newer version of a KMIP object, so the fence need not delay this.
-    if let Command::ChangeKmipObject(change) = &command
-        && state.peers().next().is_none()
+    if state.check_fence().is_err()
+        && let Some(outcome) = apply_to_shared_row(state, &command)
     {
-        let key = state.existing_key(&change.key)?.0.as_ref().clone();
-        return kmip::write(state, key, &change.object).map(|(_, changes)| changes);
+        return outcome.map(|(_, changes)| changes);
     }
 
     // The fence protects shared state. A regional setting must be corrected before callers are let in.
@@ -72,6 +74,51 @@ fn apply(state: &State, time: Timestamp, revocation: &Revocation) -> Result<Chan
         changes.put(Row::Region(region));
     }
     Ok(changes)
+}
+
+/// Changes a replicated row that this fenced region managed in its backup. Another region will manage the row
+/// after the readmission, and merges the change then. Returns `None` for any other row.
+fn apply_to_shared_row(state: &State, command: &Command) -> Option<Outcome> {
+    let (name, setting, value) = match command {
+        Command::PutIamResource(row) => {
+            let held = state.iam_resource(&row.id)?;
+            return may_revoke_while_fenced(state, &**held).then(|| put_iam_resource::store(state, row));
+        }
+        Command::PutKeyPolicy(put) => (
+            put.key,
+            Setting::Policy,
+            Some(Value::Policy(put.policy.as_str().into())),
+        ),
+        Command::TagResource(tag) => {
+            let (name, value) = tag.tags.first()?.clone();
+            (tag.key, Setting::Tag(name), Some(Value::Text(value)))
+        }
+        Command::UntagResource(untag) => (untag.key, Setting::Tag(untag.tag_keys.first()?.clone()), None),
+        Command::DeleteAlias(delete) => {
+            let account = delete.account;
+            let key_id = state.alias(account, &delete.alias)?.key_id;
+            (
+                KeyName { account, key_id },
+                Setting::Alias(delete.alias.clone()),
+                None,
+            )
+        }
+        Command::ChangeKmipObject(change) => (
+            change.key,
+            Setting::KmipState,
+            Some(Value::KmipState(Box::new(change.object.clone()))),
+        ),
+        _ => return None,
+    };
+
+    let held = state
+        .key(&name)
+        .filter(|key| key.shares_settings() && !key.is_replica())?;
+    let mut key = Key::clone(held);
+    key.set(&setting, value);
+
+    let mut changes = Changes::none();
+    Some(write_settings(state, &mut changes, held, key).map(|reply| (reply, changes)))
 }
 
 /// Whether the revocation changes a key's policy, tag or alias that no other region follows.

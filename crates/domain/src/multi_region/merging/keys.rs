@@ -28,8 +28,8 @@ pub(crate) fn with_own_edits<'a>(
     let Some((history, region)) = record.history.as_ref().zip(state.region()) else {
         return Cow::Borrowed(record);
     };
-    // Only a takeover lets two copies diverge.
-    if record.takeovers.is_empty() || !state.has_level(KEPT_REVOCATIONS_LEVEL) {
+    let has_work = may_have_diverged(state, &region.name, &record.takeovers) || !history.disputes.is_empty();
+    if !has_work || !state.has_level(KEPT_REVOCATIONS_LEVEL) {
         return Cow::Borrowed(record);
     }
 
@@ -71,7 +71,6 @@ pub(crate) fn with_own_edits<'a>(
 /// Merges the settings that a replica in `region` has returned to its primary, `held`, and queues the result.
 ///
 /// Does nothing during a handover, because whichever region is the primary afterwards ships its record again.
-/// A key that has never failed over accepts no settings from its replicas.
 pub(crate) fn merge_returned_settings(
     state: &State,
     changes: &mut Changes,
@@ -82,7 +81,8 @@ pub(crate) fn merge_returned_settings(
     let Some((copy, history)) = held.multi_region.as_deref().zip(held.history()) else {
         return Ok(());
     };
-    let may_merge = state.has_role(held) && held.shares_settings() && !copy.takeovers.is_empty();
+    let may_merge =
+        state.has_role(held) && held.shares_settings() && may_have_diverged(state, region, &copy.takeovers);
     if !may_merge || !returned.history.is_ahead_of(history) {
         return Ok(());
     }
@@ -128,11 +128,17 @@ pub(crate) fn write_settings(
         key.revisions.tags = key.revisions.tags.saturating_add(1);
     }
     key.raise_authz_revision();
-    if !key.shares_settings() {
+    if !key.shares_settings() || !state.has_role(held) {
         changes.put(crate::Row::Key(key.into()));
         return Ok(Reply::Done);
     }
     Ok(shared_change(state, changes, key))
+}
+
+/// Whether the copy in `region` can have edits of its own: the key has failed over, or that region was lost
+/// or restored. A primary accepts no settings from any other replica.
+fn may_have_diverged(state: &State, region: &RegionName, takeovers: &[Takeover]) -> bool {
+    !takeovers.is_empty() || state.loss(region).is_some()
 }
 
 fn was_present_at_takeover(state: &State, region: &RegionName, takeovers: &[Takeover]) -> bool {

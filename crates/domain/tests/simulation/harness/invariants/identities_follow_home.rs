@@ -6,6 +6,7 @@ use kms_domain::Command;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use kms_domain::model::rows::Row;
+use kms_domain::state::RegionStatus;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use std::collections::BTreeMap;
 
@@ -45,7 +46,12 @@ impl Invariant for IdentitiesFollowHome {
                     }
                     // Skip rows of a lost home region. Its successor holds what peers report, and deactivates
                     // rows that no peer vouches for.
-                    if !entry.here.state.has_lost_home(&after.home, after.revision) {
+                    // A fenced region's revocations repeat revisions of its earlier incarnation, but are only
+                    // reported.
+                    let is_fenced_edit = entry.here.state.region_status()
+                        == Some(RegionStatus::AwaitingReadmission)
+                        && after.home == entry.here.name;
+                    if !is_fenced_edit && !entry.here.state.has_lost_home(&after.home, after.revision) {
                         self.check_home(&entry.here.name, after)?;
                     }
                 }

@@ -81,6 +81,7 @@ const fn may_change_objects(command: &Command) -> bool {
             | Command::SettleLoss(_)
             | Command::SettleAside(_)
             | Command::SettleDisputes(_)
+            | Command::SettleLostRevocation(_)
             | Command::UpdatePrimaryRegion(_)
             | Command::MarkAllDirty(_)
             | Command::PairRegion(_)

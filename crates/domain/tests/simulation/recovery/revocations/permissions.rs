@@ -353,7 +353,8 @@ impl Fixture {
             (KeyEnabled, true) => Command::EnableKey(self.protected),
             (KeyEnabled, false) => Command::DisableKey(self.protected),
             (KmipUse, false) => change_object(state, self.revoked_object, |object| {
-                object.state = KmipState::Compromised
+                object.state = KmipState::Compromised;
+                object.compromise_date = Some(state.log_time());
             }),
             (KmipValue, false) => change_object(state, self.destroyed_object, |object| {
                 object.state = KmipState::Destroyed

@@ -7,7 +7,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::failover::promote;
 use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
-use kms_domain::model::command::{SetAlias, SettleDisputes};
+use kms_domain::model::command::{SetAlias, SettleDisputes, SettleLostRevocation};
 use kms_domain::model::setting::{Setting, Value};
 use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Command, KmsError};
@@ -405,5 +405,30 @@ fn old_backup_does_not_replace_rows_that_arrived_without_a_history() {
     restore(&mut world, 0, &backup);
     recover(&mut world);
     assert_denied(&world, &fixture, &[Attachment]);
+    assert!(disputes(&world).is_empty());
+}
+
+#[test]
+fn lost_revocations_that_are_applied_behind_the_fence_reach_the_partner() {
+    let (mut world, fixture) = sites();
+    let backup = world.regions[0].state.clone();
+    let mut removed = PERMISSIONS.to_vec();
+    // A lost Destroy disables only the restored copy.
+    removed.retain(|permission| *permission != KmipValue);
+    set_all(&mut world, &fixture, 0, &removed, false);
+    let lost = backup.revocations_until(&world.regions[0].state);
+    assert_eq!(lost.len(), removed.len());
+
+    restore(&mut world, 0, &backup);
+    world.regions[0].state.store_lost_revocations(lost);
+    for id in 1..=removed.len() as u64 {
+        let command = SettleLostRevocation { id, applies: true };
+        world
+            .propose_now(0, Command::SettleLostRevocation(command))
+            .unwrap();
+    }
+
+    recover(&mut world);
+    assert_denied(&world, &fixture, &removed);
     assert!(disputes(&world).is_empty());
 }
