@@ -3,6 +3,7 @@
 mod abandonment;
 mod backups;
 mod dry_runs;
+mod every_revocation;
 mod failover;
 mod failover_runbook;
 mod interrupted_operations;
