@@ -10,11 +10,11 @@ use super::DecodeError;
 use super::wire::{Field, Wire, message_in_message, messages};
 
 messages! {
-    KmipCopy => KmipCopy { object, copies_needed, reported, is_disabled };
+    KmipCopy => KmipCopy { object, copies_needed, reported };
     ReportedKmipState => ReportedKmipState { stamp, state, recorded_state };
     KmipObject => KmipObject {
         scope, content, regions, state, last_change_date, activation_date, deactivation_date,
-        compromise_date, destroy_date, revocation, attributes, identifier, replaces,
+        compromise_date, destroy_date, revocation, attributes, identifier, replaces, is_disabled,
     };
     KmipContent => KmipContent { object_type, data_type, key_format, length_bytes, is_generated };
     KmipRevocation => KmipRevocation { code, message, occurrence_date };

@@ -53,7 +53,6 @@ pub(crate) fn create(state: &State, proposal: &Proposal, command: &CreateKmipObj
         object,
         copies_needed,
         reported: None,
-        is_disabled: false,
     }));
 
     let (reply, mut changes) = insert(state, key.clone(), &as_key)?;
@@ -91,15 +90,6 @@ pub(crate) fn disable_copy(state: &State, report: &DisableKmipCopy) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Sets whether this region withholds an object's value.
-pub(crate) fn set_disabled(state: &State, name: &KeyName, is_disabled: bool) -> Result<Changes, KmsError> {
-    let mut key = Key::clone(state.existing_key(name)?.0);
-    if let Some(copy) = &mut key.kmip {
-        copy.is_disabled = is_disabled;
-    }
-    Ok(regional_change(key))
-}
-
 /// Writes a change that concerns only this region's copy.
 fn regional_change(mut key: Key) -> Changes {
     key.raise_authz_revision();
@@ -112,16 +102,10 @@ fn regional_change(mut key: Key) -> Changes {
 /// Cancels the deletion of all copies. The object becomes Deactivated, or Compromised if it was before.
 ///
 /// A restore or an abandonment can also schedule the deletion of a copy that no client has destroyed. Any region
-/// can cancel that, and the object keeps its state. It can likewise withdraw another replica's report, or
-/// enable a disabled copy.
+/// can cancel that, and the object keeps its state. It can likewise withdraw another replica's report.
+///
+/// An object that is merely disabled is enabled again.
 pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
-    if state
-        .key(name)
-        .is_some_and(|key| key.is_disabled_kmip_object() && key.deletion.is_none())
-    {
-        return Ok((Reply::Done, set_disabled(state, name, false)?));
-    }
-
     if let Some(key) = state.key(name)
         && key.reported_kmip_state().is_some()
         && key.deletion.is_none()
@@ -144,13 +128,14 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
     }
 
     let (mut key, mut object) = primary(state, name)?;
-    if key.deletion.is_none() {
+    if key.deletion.is_none() && !object.is_disabled {
         return Err(KmsError::Validation(format!(
             "object {} is not destroyed",
             name.key_id
         )));
     }
     key.deletion = None;
+    object.is_disabled = false;
     if !object.is_destroyed() {
         return write(state, key, &object);
     }

@@ -7,7 +7,7 @@ use super::command::NewMaterial;
 use super::error::KmsError;
 use super::key::{Key, KeyName};
 use super::multi_region::RecordStamp;
-use crate::feature_level::{KMIP_EXTENSIONS_LEVEL, KMIP_LEVEL};
+use crate::feature_level::{KEPT_REVOCATIONS_LEVEL, KMIP_EXTENSIONS_LEVEL, KMIP_LEVEL};
 use crate::vocabulary::{
     Incarnation, KeyArn, KeyId, KmipObjectType, KmipScope, KmipState, RegionName, Timestamp,
 };
@@ -24,8 +24,6 @@ pub struct KmipCopy {
     pub copies_needed: u32,
     /// A revocation that this copy knows only from another replica. Regional.
     pub reported: Option<Box<ReportedKmipState>>,
-    /// Whether this region withholds the value, because a restore has undone the object's destruction. Regional.
-    pub is_disabled: bool,
 }
 
 /// The state of an object in a record that has reached another replica, but not this copy.
@@ -77,6 +75,8 @@ pub struct KmipObject {
     pub identifier: Option<String>,
     /// The key whose names this one took in a Re-key. It never changes.
     pub replaces: Option<KeyName>,
+    /// Whether the value is withheld, because a restore has undone the object's destruction.
+    pub is_disabled: bool,
 }
 
 /// A text by which clients find an object in its scope.
@@ -161,6 +161,7 @@ impl KmipObject {
             attributes: Vec::new(),
             identifier: None,
             replaces: None,
+            is_disabled: false,
         }
     }
 
@@ -228,7 +229,9 @@ impl KmipObject {
             (self.content.object_type, self.content.key_format),
             (KmipObjectType::SymmetricKey, OPAQUE_FORMAT)
         );
-        if is_opaque_key || self.identifier.is_some() || self.replaces.is_some() {
+        if self.is_disabled {
+            KEPT_REVOCATIONS_LEVEL
+        } else if is_opaque_key || self.identifier.is_some() || self.replaces.is_some() {
             KMIP_EXTENSIONS_LEVEL
         } else {
             KMIP_LEVEL
@@ -264,9 +267,9 @@ impl Key {
         self.kmip.as_ref()?.reported.as_deref()
     }
 
-    /// Whether this is a KMIP object whose value this region withholds.
+    /// Whether this is a KMIP object whose value is withheld.
     pub fn is_disabled_kmip_object(&self) -> bool {
-        self.kmip.as_ref().is_some_and(|copy| copy.is_disabled)
+        self.kmip.as_ref().is_some_and(|copy| copy.object.is_disabled)
     }
 
     /// The Unique Identifier by which KMIP clients know this object.

@@ -239,6 +239,7 @@ fn later_state(held: &KmipObject, returned: &KmipObject) -> KmipObject {
 
     KmipObject {
         state: held.state.max(returned.state),
+        is_disabled: held.is_disabled || returned.is_disabled,
         activation_date,
         deactivation_date: earliest(|object| object.deactivation_date),
         compromise_date: earliest(|object| object.compromise_date),

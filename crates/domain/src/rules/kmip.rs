@@ -68,7 +68,6 @@ pub(crate) fn set_object(key: &mut Key, object: &KmipObject) {
         key.deletion = None;
     }
 
-    let is_disabled = key.is_disabled_kmip_object() && !object.is_destroyed();
     let mut object = object.clone();
     let mut reported = key.reported_kmip_state().cloned().map(Box::new);
     if let Some(reported) = &mut reported {
@@ -80,6 +79,5 @@ pub(crate) fn set_object(key: &mut Key, object: &KmipObject) {
         object,
         reported,
         copies_needed: key.kmip.as_ref().map_or(0, |copy| copy.copies_needed),
-        is_disabled,
     }));
 }

@@ -12,12 +12,12 @@ use kms_domain::vocabulary::{KmipObjectType, KmipScope, KmipState};
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
-    KmipCopy { object, copies_needed, reported, is_disabled }
+    KmipCopy { object, copies_needed, reported }
     ReportedKmipState { stamp, state, recorded_state }
     DisableKmipCopy { key, stamp, state }
     KmipObject {
         scope, content, regions, state, last_change_date, activation_date, deactivation_date,
-        compromise_date, destroy_date, revocation, attributes, identifier, replaces,
+        compromise_date, destroy_date, revocation, attributes, identifier, replaces, is_disabled,
     }
     KmipContent { object_type, data_type, key_format, length_bytes, is_generated }
     KmipRevocation { code, message, occurrence_date }

@@ -1,8 +1,8 @@
 //! Applies or discards a revocation that a restore has undone.
 
+use crate::commands::Outcome;
 use crate::commands::dispatch::dispatch;
 use crate::commands::identities::put_iam_resource;
-use crate::commands::{Outcome, kmip};
 use crate::model::key::{Key, KeyName};
 use crate::model::lost_revocations::{Revocation, SettleLostRevocation};
 use crate::model::setting::{Setting, Value};
@@ -45,7 +45,6 @@ fn apply(state: &State, time: Timestamp, revocation: &Revocation) -> Result<Chan
     let command = match revocation.remedy(state) {
         None => return Ok(Changes::none()),
         Some(Remedy::Manual(advice)) => return Err(KmsError::Validation(advice.to_owned())),
-        Some(Remedy::DisableKmipObject(key)) => return kmip::set_disabled(state, &key, true),
         Some(Remedy::Run(command)) => *command,
     };
 

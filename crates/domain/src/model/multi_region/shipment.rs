@@ -87,6 +87,7 @@ impl SharedRecord {
         let has_recovery_fields =
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
+            _ if self.kmip.as_ref().is_some_and(|object| object.is_disabled) => KEPT_REVOCATIONS_LEVEL,
             _ if self.is_adopted => ADOPTION_LEVEL,
             _ if self.owner().is_some() => PROTECTION_LEVEL,
             _ if self

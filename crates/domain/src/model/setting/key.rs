@@ -57,6 +57,7 @@ impl Key {
 impl KmipObject {
     fn copy_state(&mut self, other: &Self) {
         self.state = other.state;
+        self.is_disabled = other.is_disabled;
         self.activation_date = other.activation_date;
         self.deactivation_date = other.deactivation_date;
         self.compromise_date = other.compromise_date;

@@ -129,7 +129,10 @@ impl Comparison<'_> {
         }
 
         if let Some(copy) = &key.kmip {
-            self.add_if(is_deleted || copy.is_disabled, Revocation::KmipValue(key.name));
+            self.add_if(
+                is_deleted || copy.object.is_disabled,
+                Revocation::KmipValue(key.name),
+            );
             self.kmip_object(key.name, &copy.object);
             return;
         }

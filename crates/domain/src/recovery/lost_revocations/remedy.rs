@@ -6,7 +6,7 @@ use crate::model::command::{
     SetAccountStatus, SetAlias, TagResource, UntagResource, WithdrawKey,
 };
 use crate::model::identity::{AccessKeyStatus, AccountStatus};
-use crate::model::key::KeyName;
+use crate::model::kmip::KmipObject;
 use crate::model::lost_revocations::{LostAlias, LostKeyTag, LostKmipState, Revocation};
 use crate::model::proxy_store::OfferedKey;
 use crate::vocabulary::KmipState;
@@ -16,8 +16,6 @@ use crate::{Command, State};
 pub(crate) enum Remedy {
     /// Run an ordinary command.
     Run(Box<Command>),
-    /// Stop serving a KMIP object in this region.
-    DisableKmipObject(KeyName),
     /// Leave it to the operator, with this advice.
     Manual(&'static str),
 }
@@ -76,7 +74,15 @@ impl Revocation {
             Self::KmipValue(name) => {
                 let key = state.key(name)?;
                 let is_served = key.deletion.is_none() && !key.is_disabled_kmip_object();
-                is_served.then_some(Remedy::DisableKmipObject(*name))
+                let change = ChangeKmipObject {
+                    key: *name,
+                    revision: key.revisions.authz,
+                    object: KmipObject {
+                        is_disabled: true,
+                        ..key.recorded_kmip_object()?
+                    },
+                };
+                run_if(is_served, Command::ChangeKmipObject(Box::new(change)))
             }
             Self::KmipState(lost) => kmip_state(state, lost),
             Self::Account(id) => run_if(

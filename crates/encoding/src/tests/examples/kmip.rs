@@ -40,6 +40,7 @@ fn object() -> KmipObject {
         }],
         identifier: None,
         replaces: None,
+        is_disabled: false,
     }
 }
 
@@ -112,7 +113,6 @@ pub(super) fn row() -> Row {
             object: object(),
             copies_needed: 1,
             reported: None,
-            is_disabled: false,
         })),
         ..key_row()
     }))

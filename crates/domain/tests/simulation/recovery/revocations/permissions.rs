@@ -429,7 +429,10 @@ impl Fixture {
             LinkedPolicy => may_use(state, self.linked, Operation::Decrypt),
             KeyEnabled => state.key(&self.protected).unwrap().enabled,
             KmipUse => state.kmip_object(&self.revoked_object).unwrap().1.state == KmipState::Active,
-            KmipValue => state.key(&self.destroyed_object).unwrap().deletion.is_none(),
+            KmipValue => {
+                let key = state.key(&self.destroyed_object).unwrap();
+                key.deletion.is_none() && !key.is_disabled_kmip_object()
+            }
         }
     }
 

@@ -412,9 +412,7 @@ fn old_backup_does_not_replace_rows_that_arrived_without_a_history() {
 fn lost_revocations_that_are_applied_behind_the_fence_reach_the_partner() {
     let (mut world, fixture) = sites();
     let backup = world.regions[0].state.clone();
-    let mut removed = PERMISSIONS.to_vec();
-    // A lost Destroy disables only the restored copy.
-    removed.retain(|permission| *permission != KmipValue);
+    let removed = PERMISSIONS;
     set_all(&mut world, &fixture, 0, &removed, false);
     let lost = backup.revocations_until(&world.regions[0].state);
     assert_eq!(lost.len(), removed.len());
