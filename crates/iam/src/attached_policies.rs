@@ -5,6 +5,7 @@ use crate::form::invalid_input;
 use crate::service_linked_roles::PATH_PREFIX;
 use crate::{Iam, ResponseValue};
 use kms_domain::model::iam::BuiltInPolicy;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
@@ -48,6 +49,7 @@ pub(crate) async fn attach(iam: &Iam, kind: IamKind) -> Result<ResponseValue, Op
     iam.edit(iam.target(kind)?, |state, row| {
         let policy = attachable(state, row.account, arn)?;
         row.attached_policies.insert(policy);
+        row.close_disputes(&Setting::AttachedPolicy(policy));
         Ok(())
     })
     .await?;

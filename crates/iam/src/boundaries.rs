@@ -3,6 +3,7 @@
 use crate::attached_policies::{attachable, name_and_arn};
 use crate::{Iam, ResponseValue};
 use kms_domain::model::iam::IamResource;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
@@ -19,6 +20,7 @@ impl Iam {
     pub fn apply_boundary(&self, state: &State, row: &mut IamResource) -> Result<(), OperationError> {
         if let Some(arn) = self.form.get("PermissionsBoundary") {
             row.boundary = Some(attachable(state, row.account, arn)?);
+            row.close_disputes(&Setting::Boundary);
         }
         Ok(())
     }

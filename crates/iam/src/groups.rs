@@ -5,6 +5,7 @@ use crate::pages::sort_key;
 use crate::users::render_member;
 use crate::{Iam, ResponseValue};
 use kms_domain::model::iam::IamResource;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_platform::errors::OperationError;
@@ -51,6 +52,7 @@ pub(crate) async fn set_member(iam: &Iam, is_member: bool) -> Result<ResponseVal
         } else {
             row.groups.remove(&group.id);
         }
+        row.close_disputes(&Setting::Group(group.id));
     })
     .await?;
     Ok(ResponseValue::none())

@@ -3,6 +3,7 @@
 use crate::documents::{check_length, inline_policy_chars_max, render_document};
 use crate::{Iam, ResponseValue};
 use kms_domain::KmsError;
+use kms_domain::model::setting::Setting;
 use kms_domain::rules::iam::check_name;
 use kms_domain::vocabulary::IamKind;
 use kms_platform::errors::OperationError;
@@ -28,6 +29,8 @@ pub(crate) async fn put(iam: &Iam, kind: IamKind) -> Result<ResponseValue, Opera
     let document = iam.policy_document(chars_max)?;
     iam.edit(iam.target(kind)?, |_, row| {
         row.inline_policies.insert(name.to_owned(), document.clone());
+        row.close_disputes(&Setting::InlinePolicy(name.to_owned()));
+
         let chars = row
             .inline_policies
             .values()

@@ -10,6 +10,7 @@ use crate::{Form, Iam, IamOperation, ResponseValue};
 use itertools::{Either, Itertools};
 use kms_domain::limits::POLICY_VERSIONS_MAX;
 use kms_domain::model::iam::{BUILT_IN_POLICIES, BuiltInPolicy, IamResource, PolicyVersion};
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::{Cause, OperationError};
@@ -279,6 +280,7 @@ pub(crate) async fn create_version(iam: &Iam) -> Result<ResponseValue, Operation
         row.versions.insert(row.last_version, version);
         if is_default {
             row.default_version = row.last_version;
+            row.close_disputes(&Setting::Policy);
         }
         Ok(())
     };
@@ -335,6 +337,7 @@ pub(crate) async fn set_default_version(iam: &Iam) -> Result<ResponseValue, Oper
             return Err(iam.no_version());
         }
         row.default_version = number;
+        row.close_disputes(&Setting::Policy);
         Ok(())
     })
     .await?;

@@ -5,17 +5,23 @@ use crate::tags::render_tags;
 use crate::web_identity::usable_keys;
 use crate::{Iam, IamOperation, ResponseValue};
 use kms_domain::model::iam::{IamResource, Provider};
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_service::authorization::Authorizer;
 
 impl Iam {
-    /// Applies `edit` to the settings of the provider that the request names.
-    async fn edit_provider(&self, edit: impl Fn(&mut Provider)) -> Result<ResponseValue, OperationError> {
+    /// Applies `edit` to one setting of the provider that the request names.
+    async fn edit_provider(
+        &self,
+        setting: Setting,
+        edit: impl Fn(&mut Provider),
+    ) -> Result<ResponseValue, OperationError> {
         let target = self.target(IamKind::Provider)?;
         self.edit(target, |_, row| {
             edit(row.provider.as_mut().ok_or_else(|| no_such_entity(target))?);
+            row.close_disputes(&setting);
             Ok(())
         })
         .await?;
@@ -87,20 +93,26 @@ pub(crate) async fn delete(iam: &Iam) -> Result<ResponseValue, OperationError> {
 
 pub(crate) async fn add_client(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let id = iam.form.required("ClientID")?;
-    iam.edit_provider(|provider| provider.client_ids.extend([id.to_owned()]))
-        .await
+    iam.edit_provider(Setting::ClientId(id.to_owned()), |provider| {
+        provider.client_ids.extend([id.to_owned()])
+    })
+    .await
 }
 
 pub(crate) async fn remove_client(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let id = iam.form.required("ClientID")?;
-    iam.edit_provider(|provider| provider.client_ids.retain(|known| known != id))
-        .await
+    iam.edit_provider(Setting::ClientId(id.to_owned()), |provider| {
+        provider.client_ids.retain(|known| known != id)
+    })
+    .await
 }
 
 pub(crate) async fn update_thumbprints(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let thumbprints = iam.form.list("ThumbprintList");
-    iam.edit_provider(|provider| provider.thumbprints = texts(thumbprints.clone()).collect())
-        .await
+    iam.edit_provider(Setting::Thumbprints, |provider| {
+        provider.thumbprints = texts(thumbprints.clone()).collect()
+    })
+    .await
 }
 
 /// Sets a provider's keys manually, for nodes that cannot reach it. An empty `KeySet` removes them. AWS does
@@ -116,6 +128,6 @@ pub(crate) async fn update_keys(iam: &Iam) -> Result<ResponseValue, OperationErr
             )
         })?,
     };
-    iam.edit_provider(|provider| provider.key_set.clone_from(&key_set))
+    iam.edit_provider(Setting::KeySet, |provider| provider.key_set.clone_from(&key_set))
         .await
 }

@@ -10,6 +10,7 @@ use crate::{Iam, ResponseValue};
 use kms_domain::State;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::IamKind;
 use kms_platform::errors::OperationError;
 
@@ -90,6 +91,7 @@ pub(crate) async fn update(iam: &Iam) -> Result<ResponseValue, OperationError> {
         }
         if seconds > 0 {
             row.session_seconds_max = seconds;
+            row.close_disputes(&Setting::SessionDuration);
         }
         Ok(())
     })
@@ -114,6 +116,7 @@ pub(crate) async fn update_description(iam: &Iam) -> Result<ResponseValue, Opera
 pub(crate) async fn update_trust(iam: &Iam) -> Result<ResponseValue, OperationError> {
     iam.edit(iam.target(IamKind::Role)?, |state, row| {
         row.trust = Some(iam.trust_policy(state, "PolicyDocument")?);
+        row.close_disputes(&Setting::TrustPolicy);
         Ok(())
     })
     .await?;

@@ -4,6 +4,7 @@ use crate::{Iam, ResponseValue};
 use kms_domain::KmsError;
 use kms_domain::limits::TAGS_PER_KEY_MAX;
 use kms_domain::model::iam::IamResource;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
 use kms_platform::errors::OperationError;
@@ -42,6 +43,10 @@ pub(crate) async fn tag(iam: &Iam, kind: IamKind) -> Result<ResponseValue, Opera
         row.tags
             .retain(|key, _| !tags.keys().any(|given| is_same_key(kind, given, key)));
         row.tags.extend(tags.clone());
+        for key in tags.keys() {
+            row.close_disputes(&Setting::Tag(key.clone()));
+        }
+
         if row.tags.len() > TAGS_PER_KEY_MAX {
             let text = "The number of tags has reached the maximum limit.";
             return Err(KmsError::LimitExceeded(text.into()).into());
@@ -57,6 +62,9 @@ pub(crate) async fn untag(iam: &Iam, kind: IamKind) -> Result<ResponseValue, Ope
     iam.edit(iam.target(kind)?, |_, row| {
         row.tags
             .retain(|key, _| !keys.iter().any(|named| is_same_key(kind, named, key)));
+        for key in &keys {
+            row.close_disputes(&Setting::Tag((*key).to_owned()));
+        }
         Ok(())
     })
     .await?;

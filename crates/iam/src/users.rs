@@ -6,6 +6,7 @@ use crate::tags::render_tags;
 use crate::{Iam, ResponseValue};
 use kms_authz::Caller;
 use kms_domain::model::iam::IamResource;
+use kms_domain::model::setting::Setting;
 use kms_domain::rules::iam::name_taken;
 use kms_domain::vocabulary::IamKind;
 use kms_domain::vocabulary::tags::Tags;
@@ -69,9 +70,11 @@ impl Iam {
         self.edit(self.target(kind)?, |_, row| {
             if let Some(name) = self.form.get(new_name) {
                 name.clone_into(&mut row.name);
+                row.close_disputes(&Setting::Name);
             }
             if let Some(path) = self.form.get("NewPath") {
                 path.clone_into(&mut row.path);
+                row.close_disputes(&Setting::Name);
             }
             Ok(())
         })

@@ -7,6 +7,7 @@ use kms_authz::Authorized;
 use kms_domain::feature_level::KMIP_DEVICES_LEVEL;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::kmip::KmipDevice;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::{AccountId, IamId, IamKind, KmipScope};
 use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
@@ -99,6 +100,8 @@ impl AdminCall {
                     .into());
                 }
             }
+
+            user.close_disputes(&Setting::Device(device.fingerprint, device.scope.clone()));
             Ok(put(allowed, user))
         };
         let changed = self.change(&request, decide).await?;
