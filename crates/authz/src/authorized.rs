@@ -140,11 +140,15 @@ pub fn authorize(state: &Arc<State>, request: Request<'_>) -> Result<Authorized,
 
 /// Describes the first denied resource and the type of policy that denied it, in AWS's wording.
 fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
+    let is_own = |resource: &Resource| resource.account() == Some(ruling.caller.principal().account());
     let (resource, reason) = match ruling.denial() {
         Some((resource, Reason::Policies(reason))) => (resource, reason),
         Some((_, Reason::NotAllowedForGuest)) => return GUEST_DETAIL.to_owned(),
+        Some((resource, Reason::Disputed)) if is_own(resource) => {
+            return format!("resource: {} {DISPUTED_DETAIL}", resource.arn(region));
+        }
         Some((role @ Resource::Role(..), _)) => return format!("resource: {}", role.arn(region)),
-        Some((_, Reason::OtherAccount)) => return CROSS_ACCOUNT_DETAIL.to_owned(),
+        Some((_, Reason::OtherAccount | Reason::Disputed)) => return CROSS_ACCOUNT_DETAIL.to_owned(),
         _ => return "this resource".to_owned(),
     };
     let layer_name = |layer: Layer| match layer {
@@ -176,6 +180,9 @@ fn denial_detail(ruling: &Ruling, region: &RegionName) -> String {
         _ => format!("resource: {arn}"),
     }
 }
+
+const DISPUTED_DETAIL: &str = "because a policy, tag or alias is disputed since a failover, and its other value \
+                               does not allow this; an operator can see both with `kmsctl disaster review`";
 
 const GUEST_DETAIL: &str = "this resource because another Region issued the session, which may only use \
                             multi-Region keys that it shares with this one; start a new session in this Region";

@@ -4,10 +4,10 @@
 use crate::evaluator::evaluate_with;
 use crate::key_policy::find_iam_resource;
 use crate::{Decision, Reason, Request, Resource, Verdict};
-use kms_domain::State;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::vocabulary::Incarnation;
+use kms_domain::{Guard, State};
 use std::sync::Arc;
 
 /// Turns `decision` into a denial unless the request is also allowed as each returning region had the rows.
@@ -15,11 +15,7 @@ pub(crate) fn enforce_disputes(state: &State, request: &Request<'_>, decision: &
     let mut evaluated: Vec<Incarnation> = Vec::new();
     while decision.verdict == Verdict::Allow {
         let records = disputed_records(state, request, decision);
-        let disputes = records.iter().flat_map(|record| state.disputes_of(*record));
-        let mut authors = disputes
-            .filter(|dispute| dispute.is_enforced())
-            .map(|dispute| dispute.edit.author);
-        let Some(author) = authors.find(|author| !evaluated.contains(author)) else {
+        let Some(author) = next_author(state, &records, &evaluated) else {
             return;
         };
         evaluated.push(author);
@@ -83,4 +79,46 @@ fn disputed_records(state: &State, request: &Request<'_>, decision: &Decision) -
         .chain(read)
         .filter(|record| !state.disputes_of(*record).is_empty())
         .collect()
+}
+
+/// Returns the state as each returning region had the rows that `read` lists. The result is empty if none of
+/// them has an enforced dispute.
+pub(crate) fn returned_states(state: &State, read: impl Fn(&State) -> Vec<RecordId>) -> Vec<State> {
+    if !state.has_disputes() {
+        return Vec::new();
+    }
+
+    let mut records = read(state);
+    let mut authors = Vec::new();
+    let mut views = Vec::new();
+    while let Some(author) = next_author(state, &records, &authors) {
+        let view = state.with_returned_values(author, &records);
+        let mut further = read(&view);
+        further.retain(|record| !records.contains(record));
+
+        if further.is_empty() {
+            authors.push(author);
+            views.push(view);
+        }
+        records.extend(further);
+    }
+    views
+}
+
+/// The IAM resources that were read into `guard`.
+pub(crate) fn iam_records(guard: &Guard) -> Vec<RecordId> {
+    guard
+        .iam
+        .iter()
+        .map(|(id, _)| IdentityId::IamResource(*id).into())
+        .collect()
+}
+
+/// Finds an author of an enforced value in `records` that is not among `done`.
+fn next_author(state: &State, records: &[RecordId], done: &[Incarnation]) -> Option<Incarnation> {
+    let disputes = records.iter().flat_map(|record| state.disputes_of(*record));
+    disputes
+        .filter(|dispute| dispute.is_enforced())
+        .map(|dispute| dispute.edit.author)
+        .find(|author| !done.contains(author))
 }

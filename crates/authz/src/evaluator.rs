@@ -1,7 +1,7 @@
 //! Evaluates a request in three steps: checks that the caller is valid, handles administrators and operators,
 //! and then applies policies and grants.
 
-use crate::disputes::enforce_disputes;
+use crate::disputes::{enforce_disputes, iam_records, returned_states};
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
 use crate::guests::is_allowed_for_guests;
@@ -36,8 +36,26 @@ pub fn would_allow(state: &State, request: &Request<'_>, key_policy: &Document) 
 }
 
 /// Whether any policy that applies to the caller's requests for `key` reads `condition_key`, which must be in
-/// lower case.
+/// lower case. The enforced values of disputed settings count too.
 pub fn reads_condition_key(state: &State, caller: &Caller, key: &Key, condition_key: &str) -> bool {
+    if current_policies_read(state, caller, key, condition_key) {
+        return true;
+    }
+
+    let views = returned_states(state, |view| {
+        let mut guard = Guard::default();
+        Identity::of(view, caller, &mut guard);
+        let mut records = iam_records(&guard);
+        records.push(key.name.into());
+        records
+    });
+    views.iter().any(|view| {
+        view.key(&key.name)
+            .is_some_and(|key| current_policies_read(view, caller, key, condition_key))
+    })
+}
+
+fn current_policies_read(state: &State, caller: &Caller, key: &Key, condition_key: &str) -> bool {
     let identity = Identity::of(state, caller, &mut Guard::default()).unwrap_or_default();
     let documents = identity
         .documents
@@ -411,7 +429,7 @@ impl Evaluation<'_> {
         );
         self.state.is_partner_copy(key)
             && ends_use
-            && reads_condition_key(self.state, caller, key, "kms:trailingdayswithoutkeyusage")
+            && current_policies_read(self.state, caller, key, "kms:trailingdayswithoutkeyusage")
     }
 
     /// Looks for a grant that allows the request, and returns the kind of grantee that it names. `id` is the

@@ -1,5 +1,6 @@
 //! Evaluates a hypothetical request with the policies and evaluator used for real requests.
 
+use crate::disputes::{iam_records, returned_states};
 use crate::identity::{Identity, policy_name};
 use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::{AccountId, IamKind};
@@ -48,6 +49,19 @@ impl<'s> PrincipalPolicies<'s> {
             account: principal.account.to_string(),
             arn: principal.arn(),
         }
+    }
+
+    /// Returns the states in which a request of `principal` must also be allowed, because its policies are
+    /// disputed.
+    pub fn disputed_states(state: &State, principal: &IamResource) -> Vec<State> {
+        returned_states(state, |view| {
+            let mut guard = Guard::default();
+            if let Some(row) = view.iam_resource(&principal.id) {
+                guard.iam.push((row.id, Some(row.revision)));
+                Identity::of_user(view, row, &mut guard);
+            }
+            iam_records(&guard)
+        })
     }
 
     /// Represents a user of `account` that has no policies.

@@ -183,11 +183,18 @@ pub(crate) async fn simulate_principal(iam: &Iam) -> Result<ResponseValue, Opera
         });
         // A stored document may contain what `read_policy` rejects.
         let boundary = boundary.and_then(|text| Document::parse(text, Kind::Identity).ok());
+
+        let views = PrincipalPolicies::disputed_states(state, principal);
+        let disputed: Vec<_> = views
+            .iter()
+            .filter_map(|view| Some(PrincipalPolicies::of(view, view.iam_resource(&principal.id)?)))
+            .collect();
         evaluate_all(
             iam,
             &simulation,
             &PrincipalPolicies::of(state, principal),
             boundary.as_ref(),
+            &disputed,
         )
     })
     .await
@@ -226,17 +233,19 @@ pub(crate) async fn simulate_custom(iam: &Iam) -> Result<ResponseValue, Operatio
     let account = iam.account();
     let read = |authorizer: &Authorizer<'_, IamOperation>| {
         authorizer.iam(account, |_| "*".to_owned())?;
-        evaluate_all(iam, &simulation, &PrincipalPolicies::none(account), None)
+        evaluate_all(iam, &simulation, &PrincipalPolicies::none(account), None, &[])
     };
     iam.service.read(&iam.call, read).await
 }
 
 /// Evaluates every action on every resource. The request may replace the principal's `own_boundary`.
+/// Each `disputed` version of the principal's policies must allow an action too.
 fn evaluate_all(
     iam: &Iam,
     simulation: &Simulation<'_>,
     rights: &PrincipalPolicies<'_>,
     own_boundary: Option<&Document>,
+    disputed: &[PrincipalPolicies<'_>],
 ) -> Result<ResponseValue, OperationError> {
     let boundary = simulation.boundary.as_ref().or(own_boundary);
     let missing = missing_context(simulation, rights);
@@ -254,14 +263,26 @@ fn evaluate_all(
                 documents: &simulation.documents,
                 boundary,
             };
-            let decision = rights.simulate(&request);
+            let with_own_boundary = SimulatedRequest {
+                boundary: simulation.boundary.as_ref(),
+                ..request
+            };
+            let mut deciding = rights;
+            let mut decision = rights.simulate(&request);
+            for version in disputed {
+                let other = version.simulate(&with_own_boundary);
+                if decision.allowed && !other.allowed {
+                    deciding = version;
+                    decision = other;
+                }
+            }
 
             let verdict = match decision.reason {
                 _ if decision.allowed => "allowed",
                 Reason::Denied(_) => "explicitDeny",
                 _ => "implicitDeny",
             };
-            let matched = matched_statements(simulation, rights, decision);
+            let matched = matched_statements(simulation, deciding, decision);
             let by_boundary = boundary.map(|boundary| {
                 ResponseValue::one(
                     "AllowedByPermissionsBoundary",

@@ -20,6 +20,7 @@ use key_set::read_keys;
 use kms_authz::WebIdentity;
 use kms_authz::key_policy::find_principal;
 use kms_domain::model::iam::{IamResource, ProviderKeys};
+use kms_domain::model::setting::{self, Setting};
 use kms_domain::vocabulary::{AccountId, IamId, IamKind};
 use kms_domain::{Command, Proposal, State};
 use kms_platform::clock::Clock;
@@ -83,17 +84,17 @@ impl WebIdentities {
         let claims = tokio::time::timeout_at(deadline, claims).await.map_err(|_| {
             TokenError::Provider(format!("Fetching the keys of https://{address} timed out"))
         })??;
-        let trust_policy = find_principal(&view.state, role).and_then(|role| role.trust.as_deref());
+        let trust_policies = find_principal(&view.state, role).map(|role| trust_policies(role));
         Ok(token::identity(
             claims,
             provider,
-            trust_policy.unwrap_or_default(),
+            &trust_policies.unwrap_or_default(),
             self.clock.now(),
         )?)
     }
 
-    /// Checks a token's signature and returns its claims. If the stored keys do not verify it, the keys are
-    /// fetched again, because the provider may have added a key or replaced one under the same id.
+    /// Checks a token's signature and returns its claims. If the key set is disputed, every version of it
+    /// must verify the token.
     async fn verify<'t>(
         &self,
         token: &'t UnverifiedToken,
@@ -101,7 +102,26 @@ impl WebIdentities {
         provider: &IamResource,
     ) -> Result<&'t Map<String, Value>, TokenError> {
         let given = provider.provider.as_ref().map(|given| given.key_set.as_str());
-        if let Some(given) = given.filter(|given| !given.is_empty()) {
+        let claims = self
+            .verify_with(token, state, provider, given.unwrap_or_default())
+            .await?;
+
+        for returned in enforced_texts(provider, &Setting::KeySet) {
+            self.verify_with(token, state, provider, returned).await?;
+        }
+        Ok(claims)
+    }
+
+    /// Checks a signature with the `given` key set, or with the stored keys if that is empty. If those do not
+    /// verify it, they are fetched again, because the provider may have added or replaced a key.
+    async fn verify_with<'t>(
+        &self,
+        token: &'t UnverifiedToken,
+        state: &State,
+        provider: &IamResource,
+        given: &str,
+    ) -> Result<&'t Map<String, Value>, TokenError> {
+        if !given.is_empty() {
             return token.claims_signed_by(&read_keys(given)?);
         }
         let mut bad_signature = None;
@@ -183,4 +203,25 @@ impl WebIdentities {
             Err(error) => tracing::debug!(%error, "cannot store a provider's key set yet"),
         }
     }
+}
+
+/// Returns every enforced version of a role's trust policy in one JSON array. A disputed Deny would have no
+/// effect if the claims that only it names were left out.
+fn trust_policies(role: &IamResource) -> String {
+    let mut policies = enforced_texts(role, &Setting::TrustPolicy);
+    policies.extend(role.trust.as_deref());
+    format!("[{}]", policies.join(","))
+}
+
+/// The returned values of a disputed setting that apply in addition to the row's own.
+fn enforced_texts<'r>(row: &'r IamResource, disputed: &Setting) -> Vec<&'r str> {
+    row.disputes()
+        .iter()
+        .filter(|dispute| dispute.setting == *disputed && dispute.is_enforced())
+        .filter_map(|dispute| match &dispute.value {
+            Some(setting::Value::Policy(text)) => Some(&**text),
+            Some(setting::Value::Text(text)) => Some(text.as_str()),
+            _ => None,
+        })
+        .collect()
 }

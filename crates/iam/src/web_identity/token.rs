@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 const AHEAD_MS_MAX: u64 = 300_000;
 
 /// Validates the claims of a token whose signature is correct, and returns the identity that they describe.
-/// `trust_policy` is that of the role to assume.
+/// `trust_policy` is that of the role to assume, or a JSON array of its versions.
 ///
 /// # Errors
 /// If a required claim is missing, or the token is not valid now or not meant for a client of the provider.

@@ -33,6 +33,8 @@ pub(super) enum Cause {
     Grant(KeyName, GrantId),
     Block(IdentityId),
     GuestSession,
+    /// The returned value of a disputed setting denies the call.
+    Disputed,
     /// A change has not replicated yet.
     Lag,
 }
@@ -81,6 +83,7 @@ impl Outage<'_> {
             Cause::KeyState(key) | Cause::Alias(key, _) if state.key(key)?.owner().is_some() => self.lag(),
             Cause::KeyState(key) => self.key_state(state.key(key)?),
             Cause::Alias(key, alias) => self.alias(state.key(key)?, alias),
+            Cause::Disputed => self.disputed(),
             Cause::Unlinked(key) => self.unlinked(state.key(key)?),
             Cause::KeyPolicy(key) => self.key_policy(state.key(key)?),
             Cause::IamPolicy {
@@ -433,6 +436,17 @@ impl Outage<'_> {
             advice: advice.to_owned(),
             manual: true,
             ..Default::default()
+        }
+    }
+
+    fn disputed(&self) -> AccessCause {
+        AccessCause {
+            code: "settings_disputed".to_owned(),
+            summary: format!("A disputed setting denies these calls in {}.", self.own),
+            advice: "Adopt or discard its returned value, and run the report again.".to_owned(),
+            commands: vec![command(&self.own, "disaster review")],
+            manual: true,
+            account_id: None,
         }
     }
 

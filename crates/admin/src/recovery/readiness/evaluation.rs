@@ -297,6 +297,7 @@ impl<'s> Outage<'s> {
                     });
                 Cause::Block(blocked.unwrap_or(actor.id))
             }
+            (Reason::Disputed, _) => Cause::Disputed,
             (Reason::NotAllowedForGuest, _) => Cause::GuestSession,
             (Reason::AccessKeyEnded | Reason::AccountNotActive | Reason::PolicyMissing, _) => Cause::Lag,
             _ => Cause::KeyPolicy(key),

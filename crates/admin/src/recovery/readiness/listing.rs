@@ -164,7 +164,7 @@ impl Outage<'_> {
         actions_of(key)
             .into_iter()
             .any(|action| match self.decide(actor, &resolved, action, &inputs) {
-                Reason::Policies(kms_policy::Reason::Denied(_)) => !is_plain,
+                Reason::Policies(kms_policy::Reason::Denied(_)) | Reason::Disputed => !is_plain,
                 reason => reason.allows(),
             })
     }
