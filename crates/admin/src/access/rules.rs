@@ -59,6 +59,7 @@ rules! {
     ListAdoptedKeys: Viewer;
     ListBackups: Viewer;
     ListBlocks: Viewer;
+    ListDisputes: Viewer;
     ListKmipDevices: Viewer;
     ListKmipObjects: Viewer;
     ListOrphanedObjects: Viewer;
@@ -173,6 +174,7 @@ rules! {
     SetAccountStatus: Operator,
         |call, _| only_if(call.enabled, format!("Enable account {:?}.", call.account_id));
     SettleLostRevocations: Operator, subjects::settle_lost_revocations;
+    SettleDisputes: Operator, subjects::settle_disputes;
     UnblockIdentity: Operator,
         |call, _| always(format!(
             "Remove the block of {:?}{}.",

@@ -116,6 +116,19 @@ pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -
     ))
 }
 
+/// Either choice can give access, because a call no longer needs to be allowed with both values.
+pub(super) fn settle_disputes(request: &v1::SettleDisputesRequest, _: &State) -> Subject {
+    let v1::SettleDisputesRequest { arn, setting, adopt } = request;
+    let choice = if *adopt { "adopting" } else { "discarding" };
+    let settings = match setting {
+        Some(setting) => format!("the disputed setting {setting:?}"),
+        None => "all disputed settings".to_owned(),
+    };
+    always(format!(
+        "Settle {settings} of {arn:?} by {choice} what the returning region had."
+    ))
+}
+
 /// Names the key itself and its account, because the requester chooses what a store's name stands for.
 pub(super) fn offer_key(request: &v1::OfferKeyRequest, state: &State) -> Subject {
     let store = state.existing_proxy_store(&request.store)?;

@@ -45,7 +45,7 @@ pub(crate) struct Node {
     /// The operation, request ID and grpc-timeout of each request.
     calls: Mutex<Vec<(&'static str, String, String)>>,
     /// The latest request, encoded.
-    last_request: Mutex<Vec<u8>>,
+    last_request: Mutex<(&'static str, Vec<u8>)>,
     pinned: Mutex<Vec<String>>,
 }
 
@@ -70,7 +70,10 @@ impl Node {
             metadata("grpc-timeout"),
         );
         self.calls.lock().unwrap().push(call);
-        *self.last_request.lock().unwrap() = request.get_ref().encode_to_vec();
+        // Several commands end by checking for open disputes.
+        if operation != "list_disputes" {
+            *self.last_request.lock().unwrap() = (operation, request.get_ref().encode_to_vec());
+        }
         match self.behaviour {
             Behaviour::Serve | Behaviour::Stall | Behaviour::Throttle => Ok(Response::new(response)),
             Behaviour::Fail(code, "") => Err(Status::new(code, "injected failure")),
@@ -88,8 +91,9 @@ impl Node {
 
     /// Asserts that the latest request was for `operation`, and returns it.
     pub(crate) fn last_request<Q: Message + Default>(&self, operation: &str) -> Q {
-        assert_eq!(self.calls().last().map(|call| call.0), Some(operation));
-        Q::decode(self.last_request.lock().unwrap().as_slice()).unwrap()
+        let (name, bytes) = self.last_request.lock().unwrap().clone();
+        assert_eq!(name, operation);
+        Q::decode(bytes.as_slice()).unwrap()
     }
 
     pub(crate) fn pinned(&self) -> Vec<String> {
@@ -268,6 +272,8 @@ impl Admin for Service {
         settle_undone_changes: admin::SettleUndoneChangesRequest => admin::SettleUndoneChangesResponse {
             left: Some(undone()),
         },
+        list_disputes: admin::ListDisputesRequest => admin::ListDisputesResponse,
+        settle_disputes: admin::SettleDisputesRequest => admin::SettleDisputesResponse,
         give_back_keys: admin::GiveBackKeysRequest => admin::GiveBackKeysResponse {
             moving: 1_198,
             refused: vec![refusal()],

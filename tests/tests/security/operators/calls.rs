@@ -37,6 +37,7 @@ const FOR_VIEWERS: &[&str] = &[
     "ListAdoptedKeys",
     "ListBackups",
     "ListBlocks",
+    "ListDisputes",
     "ListKmipDevices",
     "ListKmipObjects",
     "ListOrphanedObjects",
@@ -311,6 +312,9 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         SetAccessKeyStatus: SetAccessKeyStatusRequest { enabled: true };
         SetAccountStatus: SetAccountStatusRequest { enabled: true };
         SettleLostRevocations: SettleLostRevocationsRequest { all: true };
+        SettleDisputes: SettleDisputesRequest {};
+        SettleDisputes: SettleDisputesRequest { adopt: true };
+        SettleDisputes: SettleDisputesRequest { adopt: true, setting: Some("policy".into()) };
         UnblockIdentity: UnblockIdentityRequest {};
         UnpairRegion: UnpairRegionRequest {};
         BeginRootKeyRotation: BeginRootKeyRotationRequest {};
