@@ -23,6 +23,11 @@ impl Page {
         marker: None,
     };
 
+    /// Whether the selection starts at the first entry.
+    pub(crate) fn is_first(&self) -> bool {
+        self.marker.is_none()
+    }
+
     /// Fetches the selected page, or fetches all pages and concatenates their `member` arrays. `fetch`
     /// receives a limit and a marker, and returns one response as JSON.
     pub(crate) async fn fetch(

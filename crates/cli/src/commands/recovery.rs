@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod council;
+pub(crate) mod disputes;
 pub(crate) mod drill;
 pub(crate) mod failback;
 pub(crate) mod failover;

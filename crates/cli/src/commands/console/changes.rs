@@ -220,6 +220,7 @@ impl Keys {
         KeySelection {
             all: keys.is_empty(),
             keys,
+            ..KeySelection::default()
         }
     }
 }

@@ -11,7 +11,7 @@ use kms_proto::admin::v1::{
 use kms_text::count;
 use serde_json::{Value, json};
 
-use super::restored_access;
+use super::{disputes, restored_access};
 use crate::commands::multi_region::replication::REFUSED;
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::Connection;
@@ -31,15 +31,34 @@ const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const DISCARD_WARNING: &str =
     "The rolled-back changes will be discarded, and cannot be adopted afterwards.";
 
-/// The keys whose rolled-back changes are adopted or discarded.
-#[derive(Args, Debug)]
+/// The rolled-back changes or disputes that are adopted or discarded.
+#[derive(Args, Debug, Default)]
 pub(crate) struct KeySelection {
-    /// Keys as `kmsctl disaster review` shows them
-    #[arg(required_unless_present = "all", value_name = "ACCOUNT/KEY_ID")]
+    /// Keys with rolled-back changes as ACCOUNT/KEY_ID, or resources with disputes as ARNs
+    #[arg(required_unless_present_any = ["all", "all_disputes"], value_name = "RESOURCE")]
     pub(crate) keys: Vec<String>,
-    /// Select all keys that `kmsctl disaster review` shows
+    /// Select all rolled-back changes, but no disputes
     #[arg(long, conflicts_with = "keys")]
     pub(crate) all: bool,
+    /// Select all disputes of the resources that this region manages
+    #[arg(long, conflicts_with_all = ["keys", "all"])]
+    pub(crate) all_disputes: bool,
+    /// Settle only this disputed setting, such as `policy` or `tag:KEY`
+    #[arg(long, conflicts_with_all = ["all", "all_disputes"])]
+    pub(crate) setting: Option<String>,
+}
+
+impl KeySelection {
+    /// Whether disputes are meant. `ACCOUNT/KEY_ID` never selects one, so that a script which discards
+    /// rolled-back changes cannot drop a returned Deny.
+    fn selects_disputes(&self) -> Result<bool, Failure> {
+        let arns = self.keys.iter().filter(|key| key.starts_with("arn:")).count();
+        if (arns > 0 || self.setting.is_some()) && arns < self.keys.len() {
+            let text = "name disputes by their ARN, and settle rolled-back changes in a separate command";
+            return Err(Failure::Usage(text.to_owned()));
+        }
+        Ok(self.all_disputes || arns > 0)
+    }
 }
 
 /// Arguments of `kmsctl disaster discard`.
@@ -92,19 +111,33 @@ const UNDONE: &[Column] = &[
     ("ROLLED BACK", "/Undone"),
 ];
 
-/// Lists the changes that a failover or restore rolled back in this region.
+/// Lists the changes that a failover or restore rolled back in this region. The first page also has the
+/// disputes.
 pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure> {
-    let response = fetch(session, page).await?;
+    let mut response = fetch(session, page).await?;
+    let disputed = if page.is_first() {
+        disputes::fetch(session).await?.disputes
+    } else {
+        Vec::new()
+    };
+    response["Disputes"] = disputes::to_json(&disputed);
+
     output::print(session.format(), &response, || {
         let rows: Vec<Value> = pages::rows(&response, "Keys")
             .iter()
             .map(describe_changes)
             .collect();
-        match (rows.is_empty(), restored_access::report(&response)) {
+        let changes = match (rows.is_empty(), restored_access::report(&response)) {
             (true, None) => "no rolled-back changes to review".to_owned(),
             (true, Some(report)) => report,
             (false, None) => output::list(&rows, UNDONE),
             (false, Some(report)) => format!("{}\n\n{report}", output::list(&rows, UNDONE)),
+        };
+
+        if disputed.is_empty() {
+            changes
+        } else {
+            format!("{changes}\n\n{}", disputes::report(&disputed))
         }
     })
 }
@@ -192,7 +225,12 @@ pub(crate) async fn settle_keys(
 
 /// Runs `adopt` or `discard`, and prints the changes that remain.
 pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
+    if selection.selects_disputes()? {
+        return disputes::settle(session, selection, adopt).await;
+    }
+
     let left = settle_keys(session, selection, adopt).await?;
+    disputes::mention_open(session).await;
     output::print(session.format(), &json!({ "Left": left }), || {
         let rows: Vec<Value> = left.iter().map(describe_changes).collect();
         if rows.is_empty() {
@@ -207,10 +245,15 @@ pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: b
 }
 
 impl Discard {
-    /// Discards the selected keys' rolled-back changes.
+    /// Discards the selected rolled-back changes or returned values.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let warning = if self.selection.selects_disputes()? {
+            disputes::DISCARD_WARNING
+        } else {
+            DISCARD_WARNING
+        };
         if is_interactive(self.yes) {
-            confirm(DISCARD_WARNING, false)?;
+            confirm(warning, false)?;
         }
         settle(session, &self.selection, false).await
     }
@@ -276,6 +319,8 @@ impl GiveBack {
                 refused => format!("{done}; not moved:\n\n{}", output::list(refused, REFUSED)),
             }
         })?;
+        disputes::mention_open(session).await;
+
         match (outcome.unfinished, outcome.refused.len()) {
             (0, 0) => Ok(()),
             (0, staying) => Err(Failure::PartlyDone(format!(

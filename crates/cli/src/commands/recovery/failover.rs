@@ -55,11 +55,11 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
     Status,
     /// Resolve a split brain after --break-glass by following another region
     Settle(Settle),
-    /// List the changes that a failover or restore rolled back in this region
+    /// List the changes that a failover or restore rolled back in this region, and disputed settings
     Review(Page),
-    /// Apply rolled-back changes again, after failback
+    /// Apply rolled-back changes again after failback, or take the returned values of disputed settings
     Adopt(KeySelection),
-    /// Permanently discard rolled-back changes
+    /// Permanently discard rolled-back changes, or the returned values of disputed settings
     Discard(Discard),
     /// Fail back: return primary keys to a region that was lost and has returned
     #[command(visible_alias = "failback")]

@@ -1,0 +1,189 @@
+//! The disputed settings in `kmsctl disaster review`, `adopt` and `discard`.
+
+use kms_proto::admin::v1::{Dispute, ListDisputesRequest, ListDisputesResponse, SettleDisputesRequest};
+use kms_text::count;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::failback::KeySelection;
+use crate::failure::Failure;
+use crate::session::{Session, TIMEOUT};
+use crate::{json as message, output};
+
+/// The text that the operator confirms before returned values are discarded.
+pub(super) const DISCARD_WARNING: &str =
+    "The returned values will be discarded. Calls that only they deny will be allowed again.";
+
+/// Returns all open disputes of the region.
+pub(crate) async fn fetch(session: &Session) -> Result<ListDisputesResponse, Failure> {
+    let mut all = fetch_page(session, None, None).await?;
+    while let Some(marker) = all.next_marker.take() {
+        let page = fetch_page(session, None, Some(marker)).await?;
+        all.disputes.extend(page.disputes);
+        all.next_marker = page.next_marker;
+    }
+    Ok(all)
+}
+
+async fn fetch_page(
+    session: &Session,
+    limit: Option<i32>,
+    marker: Option<String>,
+) -> Result<ListDisputesResponse, Failure> {
+    let connection = session.admin(TIMEOUT)?;
+    match connection.call(ListDisputesRequest { limit, marker }).await {
+        // A region with a node that lacks the call is below the feature level that has disputes.
+        Err(Failure::Service {
+            code: Code::Unimplemented,
+            ..
+        }) => Ok(ListDisputesResponse::default()),
+        outcome => outcome,
+    }
+}
+
+/// Tells the operator if disputes are open. This never fails the command that it accompanies.
+pub(super) async fn mention_open(session: &Session) {
+    match fetch_page(session, Some(1), None).await {
+        Ok(page) if page.disputes.is_empty() => {}
+        Ok(_) => {
+            output::print_stderr("Some settings are still disputed. `kmsctl disaster review` lists them.")
+        }
+        Err(failure) => output::print_stderr(&format!("cannot check for disputed settings: {failure}")),
+    }
+}
+
+/// Converts disputes to a JSON array.
+pub(crate) fn to_json(disputes: &[Dispute]) -> Value {
+    disputes.iter().map(message::of).collect()
+}
+
+/// Describes the disputes, and how to settle them.
+pub(super) fn report(disputes: &[Dispute]) -> String {
+    let described: Vec<String> = disputes.iter().map(describe).collect();
+    format!(
+        "{}:\n\n{}\n\nTake the returned values with `kmsctl disaster adopt ARN`, or keep the current ones with \
+         `kmsctl disaster discard ARN`.",
+        count(disputes.len(), "disputed setting"),
+        described.join("\n\n")
+    )
+}
+
+fn describe(dispute: &Dispute) -> String {
+    let effect = if dispute.replaced {
+        "both values must allow a call; only `discard --setting` keeps this permission"
+    } else if dispute.enforced {
+        "both values must allow a call"
+    } else {
+        "the returned value has no effect yet"
+    };
+    let lines = [
+        ("Resource", dispute.arn.as_str()),
+        ("Setting", dispute.setting.as_str()),
+        ("Current", dispute.current_value.as_deref().unwrap_or("(not set)")),
+        (
+            "Returned",
+            dispute.returned_value.as_deref().unwrap_or("(removed)"),
+        ),
+        ("Returned by", dispute.returning_region.as_str()),
+        ("Effect", effect),
+        ("Settle in", dispute.managing_region.as_str()),
+    ];
+
+    // Each value stays on its line, so that it cannot imitate another dispute.
+    lines
+        .map(|(label, value)| format!("{label:<13}{}", value.replace(char::is_control, " ")))
+        .join("\n")
+}
+
+/// Adopts or discards the returned values of the selected resources, and prints the disputes that remain.
+pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
+    let mut arns = selection.keys.clone();
+    if selection.all_disputes {
+        let open = fetch(session).await?;
+        let own = open
+            .disputes
+            .iter()
+            .filter(|dispute| dispute.managing_region == open.region);
+        arns.extend(own.map(|dispute| dispute.arn.clone()));
+    }
+    arns.dedup();
+    settle_each(session, &arns, selection.setting.as_deref(), adopt).await?;
+
+    let left = fetch(session).await?.disputes;
+    let value = json!({ "Settled": arns, "Disputes": to_json(&left) });
+    output::print(session.format(), &value, || {
+        format!(
+            "settled disputes of {}; {} left",
+            count(arns.len(), "resource"),
+            count(left.len(), "dispute")
+        )
+    })?;
+
+    match left.first() {
+        Some(dispute) if selection.all_disputes => Err(Failure::PartlyDone(format!(
+            "some settings are still disputed: repeat the command in {}",
+            dispute.managing_region
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Continues with the other resources when the service rejects one, and asks for all approvals at once.
+async fn settle_each(
+    session: &Session,
+    arns: &[String],
+    setting: Option<&str>,
+    adopt: bool,
+) -> Result<(), Failure> {
+    let connection = session.admin(TIMEOUT)?;
+    let mut unapproved = Vec::new();
+    let mut failures = Vec::new();
+    for arn in arns {
+        let request = SettleDisputesRequest {
+            arn: arn.clone(),
+            setting: setting.map(str::to_owned),
+            adopt,
+        };
+        match connection.call(request).await {
+            Ok(_) => {}
+            Err(Failure::ApprovalRequired(requests)) => unapproved.extend(requests),
+            Err(Failure::Service {
+                code: Code::Unimplemented,
+                exception,
+                ..
+            }) if exception == "Unimplemented" => {
+                let text = "this region has no disputes, because a node runs a release that predates them";
+                return Err(Failure::Usage(text.to_owned()));
+            }
+            Err(failure @ Failure::Service { .. }) => {
+                if arns.len() > 1 {
+                    output::print_stderr(&format!("{arn}: {failure}"));
+                }
+                failures.push(failure);
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+
+    if !unapproved.is_empty() {
+        return Err(Failure::ApprovalRequired(unapproved));
+    }
+    failures.pop().map_or(Ok(()), Err)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Dispute, describe};
+
+    #[test]
+    fn disputed_value_cannot_add_lines_to_the_report() {
+        let text = describe(&Dispute {
+            current_value: Some("a\nReturned\u{1b}b".to_owned()),
+            ..Dispute::default()
+        });
+        assert!(
+            text.contains("Current      a Returned b\nReturned     (removed)\n"),
+            "{text}"
+        );
+    }
+}
