@@ -223,6 +223,13 @@ groups:
         annotations:
           summary: "KMIP objects in {{ $labels.region }} are unconfirmed, lack a copy or share a name (count: {{ $value }})."
           runbook: "`kmsctl kmip list --problems` lists them: docs/operations/kmip.md."
+      - alert: KmsSettingsDisputed
+        expr: max by (region) (kms_disputed_resources) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Resources in {{ $labels.region }} have disputed settings, which can deny calls (count: {{ $value }})."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster review` shows both values: docs/runbooks/failback.md."
       - alert: KmsChangesUndone
         expr: max by (region) (kms_undone_changes) > 0
         for: 10m

@@ -108,6 +108,7 @@ export interface NodeStatus {
     LossResolution: number;
     BreakGlass: boolean;
     KeysWithRolledBackChanges?: number;
+    DisputedResources?: number;
   };
   KeyHierarchy?: {
     RootKeyId: string;
@@ -116,6 +117,16 @@ export interface NodeStatus {
     RootKeyRotation?: { StartedAt?: string };
   };
   Seals?: { Sealed: boolean; Seals: Seal[] };
+}
+
+export interface Dispute {
+  Arn: string;
+  Setting: string;
+  ReturningRegion: string;
+  ManagingRegion: string;
+  Enforced: boolean;
+  CurrentValue?: string;
+  ReturnedValue?: string;
 }
 
 export interface Seal {
@@ -260,6 +271,7 @@ export interface Reads {
     Nothing,
     { Keys: { Key: string; PrimaryRegion: string; Undone: string }[]; Count: number },
   ];
+  Disputes: [Nothing, { Disputes: Dispute[]; Count: number }];
   WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
   AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];

@@ -103,6 +103,9 @@ catalog! {
     /// After a failover, no copy of some keys could become primary.
     KeysWithoutPrimary = "keys_without_primary",
         "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/lost-region";
+    /// A returning region had other values for some settings, and nobody has chosen yet.
+    SettingsDisputed = "settings_disputed",
+        "kms_disputed_resources", "KmsSettingsDisputed", "runbooks/failback";
     /// A failover rolled back changes that no operator has reviewed yet.
     RolledBackChanges = "rolled_back_changes",
         "kms_undone_changes", "KmsChangesUndone", "runbooks/failback";

@@ -11,7 +11,7 @@ import { button, card, command, empty, load, notice, page, toast } from "../shar
 import { kmsctl, read } from "./api.js";
 import { change, readOnlyNotice } from "./change.js";
 import { moveKeysView } from "./failback/move-keys.js";
-import { reviewView } from "./failback/review.js";
+import { disputesView, reviewView } from "./failback/review.js";
 import { live } from "./parts/live.js";
 import { problemList, runbook, withCode } from "./parts/problems.js";
 import { bestNode, isServing, regionNamed, regionToAsk } from "./parts/regions.js";
@@ -23,6 +23,7 @@ const SUBTITLE =
 const RECOVERY_PROBLEMS = [
   "failed_over",
   "rolled_back_changes",
+  "settings_disputed",
   "split_brain",
   "keys_without_primary",
   "fenced",
@@ -47,7 +48,7 @@ export async function failbackPage({ query, signal }) {
     onchange: () => navigate(href(["failback"], { region: picker.value })),
   });
   const moves = afterReturn(name, moveKeysView);
-  const review = afterReturn(name, reviewView);
+  const review = afterReturn(name, (region) => [disputesView(region), reviewView(region)]);
   const start = load(async () => startView(await completeStatus(), name));
   const stageOf = (/** @type {Status} */ newest) => {
     const region = regionNamed(newest, name);
@@ -62,7 +63,8 @@ export async function failbackPage({ query, signal }) {
   // A region that has just returned rolls changes back as the records of its peers arrive.
   const rolledBackIn = (/** @type {Status} */ newest) => {
     const region = regionNamed(newest, name);
-    return region && bestNode(region)?.Health?.KeysWithRolledBackChanges;
+    const health = region && bestNode(region)?.Health;
+    return JSON.stringify([health?.KeysWithRolledBackChanges, health?.DisputedResources]);
   };
   reloadOnChange(signal, status, rolledBackIn, [review]);
   return page(

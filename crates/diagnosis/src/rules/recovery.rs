@@ -17,6 +17,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         split_brain(topology, region),
         lost_revocations(topology, region),
         keys_without_primary(topology, region),
+        settings_disputed(topology, region),
         rolled_back_changes(topology, region),
     ];
     problems.into_iter().flatten().collect()
@@ -326,6 +327,24 @@ fn keys_without_primary(topology: &Topology<'_>, region: &Region<'_>) -> Option<
             [topology.command(region, &["disaster", "status"])],
         ),
     })
+}
+
+fn settings_disputed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let resources = positive_count(region, |health| health.disputed_resources)?;
+    let summary = format!(
+        "{} in {} {} disputed settings after a failover or restore.",
+        count(resources, "resource"),
+        region.name,
+        plural(resources, "has", "have")
+    );
+    let problem = Problem::failing(ProblemKind::SettingsDisputed, region, summary)
+        .effect("Calls fail unless both versions of a disputed policy allow them.")
+        .advice("Choose with `kmsctl disaster adopt` or `kmsctl disaster discard`, or set the values again.")
+        .run(
+            "compare the values",
+            [topology.command(region, &["disaster", "review"])],
+        );
+    Some(problem)
 }
 
 fn rolled_back_changes(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {

@@ -63,6 +63,7 @@ kms_disk_changes_refused 1 if the data disk is full and the node accepts only re
 kms_disk_free_bytes Free space on the disk of the data folder.
 kms_disk_kept_aside_bytes Space that is reserved for the Raft log on the data disk. It counts as used.
 kms_disk_latency_seconds The current duration of a synced write on the data disk or the audit disk, whichever is slower.
+kms_disputed_resources Keys, KMIP objects and IAM resources with settings that are disputed since a failover.
 kms_hsm_call_duration_seconds Time that an HSM took for an operation, including failed ones.
 kms_hsm_calls_total Operations sent to an HSM, by outcome.
 kms_hsm_keys_near_limit HSM keys that have used half of their 2^32 encryptions, and still encrypt on this node.
@@ -80,6 +81,7 @@ kms_kmip_rejections_total KMIP requests that failed before their operation or ca
 kms_log_lines_lost_total Log lines that were dropped because standard output was blocked or failed.
 kms_log_time_offset_seconds How far log time is ahead of the time of the region.
 kms_lost_regions Council members that were declared lost and have not returned.
+kms_lost_revocations Revocations that a restore has undone, and that were not applied or discarded yet.
 kms_material_cache_hits_total Uses of key material that was already unwrapped.
 kms_material_cache_misses_total Uses of key material that had to be unwrapped.
 kms_migration_impaired 1 if a previous KMS fails, or replicas of adopted keys lack their settings.
@@ -131,7 +133,6 @@ kms_split_brain_peers Reachable peer regions whose failover decisions conflict w
 kms_stand_in_incomplete 1 if a stand-in partner or a load balancer is not set up to keep revocations in force.
 kms_stand_in_requests_total Requests that the node handled in place of the region that they were signed for.
 kms_standing_in Regions for which the node has stood in during the last minute.
-kms_lost_revocations Revocations that a restore has undone, and that were not applied or discarded yet.
 kms_undone_changes Keys with changes that a failover rolled back, and that were not adopted or discarded yet.
 kms_uptime_seconds Time since the node started.
 kms_wrapping_keys_retiring Wrapping keys that have been replaced, but not erased yet.

@@ -82,6 +82,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsKeysWithoutPrimary", "kms_keys_without_primary 2\n"),
     ("KmsKmipObjectProblems", "kms_kmip_objects_with_problems 2\n"),
     ("KmsRevocationsLost", "kms_lost_revocations 2\n"),
+    ("KmsSettingsDisputed", "kms_disputed_resources 2\n"),
     ("KmsChangesUndone", "kms_undone_changes 2\n"),
     ("KmsBackupBehind", "kms_backup_lag_seconds 300\n"),
     ("KmsKeysAwaitBackup", "kms_backup_waiting_materials 2\n"),

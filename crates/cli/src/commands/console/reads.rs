@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::changes::FailoverPlan;
 use crate::commands::audit::{self, checking};
 use crate::commands::recovery::readiness::Readiness;
-use crate::commands::recovery::{council, failback, failover};
+use crate::commands::recovery::{council, disputes, failback, failover};
 use crate::commands::region::status::connect_to_leader;
 use crate::connection::Rpc;
 use crate::failure::Failure;
@@ -54,6 +54,7 @@ pub(super) enum Read {
         to_context: String,
     },
     RolledBackChanges {},
+    Disputes {},
     WrappingKeys {},
     Accounts {
         marker: Option<String>,
@@ -123,6 +124,11 @@ impl Read {
                 let keys = pages::rows(&response, "Keys");
                 let listed = keys.iter().take(LISTED_KEYS_MAX).map(failback::describe_changes);
                 json!({ "Keys": listed.collect::<Vec<_>>(), "Count": keys.len() })
+            }
+            Self::Disputes {} => {
+                let all = Box::pin(disputes::fetch(session)).await?.disputes;
+                let listed = &all[..all.len().min(LISTED_KEYS_MAX)];
+                json!({ "Disputes": disputes::to_json(listed), "Count": all.len() })
             }
             Self::WrappingKeys {} => query(session, ListWrappingKeysRequest {}).await?,
             Self::Accounts { marker } => query(session, ListAccountsRequest { limit, marker }).await?,

@@ -1,6 +1,6 @@
-// The step of a failback that applies the rolled-back changes again, or discards them.
+// The step of a failback that shows disputed settings, and applies or discards the rolled-back changes.
 
-/** @import { Region } from "../../../types/operator.js" */
+/** @import { Dispute, Region } from "../../../types/operator.js" */
 /** @import { Column } from "../../shared/table.js" */
 import { h } from "../../shared/dom.js";
 import { count } from "../../shared/format.js";
@@ -8,6 +8,7 @@ import { table } from "../../shared/table.js";
 import { button, command, load, notice, toast } from "../../shared/ui.js";
 import { kmsctl, read } from "../api.js";
 import { change } from "../change.js";
+import { withCode } from "../parts/problems.js";
 
 /** @param {Region} region The region that has returned. */
 export function reviewView(region) {
@@ -66,4 +67,30 @@ export function reviewView(region) {
     ];
   });
   return view;
+}
+
+/** @param {Region} region The region that has returned. */
+export function disputesView(region) {
+  const mono = (/** @type {string} */ text) => h("span", { class: "mono break" }, text);
+  /** @type {Column<Dispute>[]} */
+  const columns = [
+    { label: "Resource", cell: (row) => mono(row.Arn) },
+    { label: "Setting", cell: (row) => mono(row.Setting) },
+    { label: "Current", cell: (row) => mono(row.CurrentValue ?? "(not set)") },
+    { label: "Returned", cell: (row) => mono(row.ReturnedValue ?? "(removed)") },
+    { label: "In effect", cell: (row) => (row.Enforced ? "Both" : "Current") },
+    { label: "Settle in", cell: (row) => row.ManagingRegion },
+  ];
+  return load(async () => {
+    const { Disputes, Count } = await read(region, "Disputes", {});
+    if (Count === 0) return [];
+
+    const text =
+      "Take the returned values with `kmsctl disaster adopt ARN`, or keep the current ones with `kmsctl disaster discard ARN`.";
+    return [
+      notice("danger", count(Count, "disputed setting"), h("p", {}, withCode(text))),
+      h("div", { class: "stack scrolling" }, table({ label: "Disputed settings", columns, rows: Disputes })),
+      Count > Disputes.length && h("p", { class: "muted" }, `These are the first ${Disputes.length}.`),
+    ];
+  });
 }

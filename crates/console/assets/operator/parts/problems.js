@@ -12,7 +12,7 @@ import { keyed } from "./live.js";
 const PAGES = /** @type {const} */ ([
   [/^region_unreachable$/, "Start guided failover", ["failover"]],
   [/^keys_without_primary$/, "See the failover", ["failover", "result"]],
-  [/^(failed_over|rolled_back_changes|split_brain)$/, "Open guided failback", ["failback"]],
+  [/^(failed_over|rolled_back_changes|settings_disputed|split_brain)$/, "Open guided failback", ["failback"]],
   [/^(replication_lag|peer_link_down|no_council)$/, "See replication", ["replication"]],
   [/^(backup_|seal|no_recovery_seal|certificate_|rotation_)/, "See backups and seals", ["backups"]],
   [/^(node_|no_quorum|log_|disk_|clock_skew|version_skew)/, "See nodes", ["nodes"]],

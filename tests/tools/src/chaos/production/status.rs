@@ -226,6 +226,7 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
             drop(operator.terminal.run(&format!("{command} apply --all")).await);
             vec![format!("{command} discard --all")]
         }
+        "settings_disputed" => vec![format!("kmsctl -c {region} disaster adopt --all-disputes")],
         "rolled_back_changes" => ["adopt", "discard"]
             .map(|verb| format!("kmsctl -c {region} disaster {verb} --all"))
             .into(),
