@@ -1,11 +1,13 @@
 //! The ordinary keys of a protected account, in two sites with a witness.
 
+mod disputes;
+
 use anyhow::{Context, ensure};
 use aws_credential_types::Credentials;
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{SETTLED, reported};
 use kms_harness::cluster::ACCOUNT;
-use kms_harness::failover::{LOST, SUCCESSOR, disaster, pair_as_stand_ins};
+use kms_harness::failover::{LOST, SUCCESSOR, pair_as_stand_ins};
 use kms_harness::kmip;
 use kms_harness::names::NodeName;
 use kms_harness::restore::{plan_first, restore_on};
@@ -243,7 +245,10 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
     sites.protect(LOST).await?;
     let revoked = sites.create_key(OWNER, "alias/revoked", json!({})).await?;
     let kept = sites.create_key(OWNER, "alias/kept", json!({})).await?;
-    for alias in ["alias/revoked", "alias/kept"] {
+    disputes::create_user(&sites).await?;
+    let adopted = sites.create_key(OWNER, "alias/adopted", json!({})).await?;
+    let repeated = sites.create_key(OWNER, "alias/repeated", json!({})).await?;
+    for alias in ["alias/revoked", "alias/kept", "alias/adopted", "alias/repeated"] {
         sites
             .expect(STAND_IN, "Encrypt", encrypt(alias), "CiphertextBlob")
             .await?;
@@ -259,6 +264,10 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
             json!({"KeyId": revoked, "Policy": policy.to_string()}),
         )
         .await?;
+    for key in [&adopted, &repeated] {
+        disputes::deny(&sites, OWNER, key, "kms:Encrypt").await?;
+    }
+    disputes::restrict_user(&sites)?;
     sites.call(OWNER, "DisableKey", on(&revoked)).await?;
     sites.call(OWNER, "RotateKeyOnDemand", on(&late)).await?;
     sites
@@ -277,6 +286,9 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
         )
         .await?;
     sites.call(STAND_IN, "RotateKeyOnDemand", on(&kept)).await?;
+    for key in [&adopted, &repeated] {
+        disputes::deny(&sites, STAND_IN, key, "kms:DescribeKey").await?;
+    }
     sites
         .expect(STAND_IN, "ListAliases", on(&kept), "alias/kept")
         .await?;
@@ -306,6 +318,8 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
         )
         .await?;
     reported(&sites.cluster, "protection_incomplete", "give-back").await?;
+    Box::pin(disputes::settle_user(&sites)).await?;
+    Box::pin(disputes::settle_at_successor(&sites, &adopted, &repeated)).await?;
     sites
         .prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
         .await?;
@@ -319,14 +333,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
     sites
         .expect(STAND_IN, "Encrypt", encrypt("alias/late"), &late)
         .await?;
-    sites
-        .prints(&format!("-c {LOST} disaster review"), "the policy")
-        .await?;
-    assert!(
-        disaster(&sites.cluster, LOST, &["review"])?
-            .to_string()
-            .contains("Late")
-    );
+    disputes::discard_after_failback(&sites, &revoked).await?;
     sites.cluster.passed();
     Ok(())
 }
