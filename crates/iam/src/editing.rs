@@ -246,12 +246,7 @@ impl Iam {
                         self.check_modifiable(current)?;
                     }
                     let row = decide(found.allowed.state(), found.row.as_deref())?;
-                    check_fenced_change(
-                        found.allowed.state(),
-                        self.call.action,
-                        found.row.as_deref(),
-                        &row,
-                    )?;
+                    check_fenced_change(found.allowed.state(), self.call.action, &row)?;
                     check_growth(found.row.as_deref(), &row)?;
                     Ok(AuthorizedChange::new(
                         &found.allowed,

@@ -1,7 +1,7 @@
 //! Limits the changes of IAM resources in a fenced region to those that cannot add access.
 //!
-//! Such a region authorizes callers from an old state, in which a revoked administrator may still be valid. That
-//! caller must not be able to lift a restriction, even by removing something.
+//! Such a region authorizes callers from an old state, in which a revoked administrator may still be valid.
+//! That caller must not be able to lift a restriction, even by removing something.
 
 use crate::IamOperation;
 use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
@@ -10,7 +10,8 @@ use kms_domain::{KmsError, State};
 use kms_proto::revocations::AccessEffect;
 
 impl IamOperation {
-    /// Whether the region is fenced, and nevertheless runs this operation if its input only takes access away.
+    /// Whether the region is fenced, and nevertheless runs this operation if its input only takes access
+    /// away.
     pub fn passes_fence(self, state: &State) -> bool {
         is_fenced_with_removals(state)
             && matches!(
@@ -30,13 +31,13 @@ fn is_fenced_with_removals(state: &State) -> bool {
 pub(crate) fn check_fenced_change(
     state: &State,
     operation: IamOperation,
-    old: Option<&IamResource>,
     new: &IamResource,
 ) -> Result<(), KmsError> {
     if !is_fenced_with_removals(state) {
         return Ok(());
     }
 
+    let old = state.iam_resource(&new.id);
     let reason = if !operation.passes_fence(state) {
         "accepts only changes that can do nothing but take access away"
     } else if !new.deleted && old.is_some_and(|old| old.tags != new.tags) {
