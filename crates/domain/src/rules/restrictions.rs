@@ -23,10 +23,15 @@ pub(crate) fn only_removes_access(state: &State, before: &IamResource, after: &I
     let old = before.settings();
     let new = after.settings();
     let is_removed_permission = |setting: &Setting| {
-        !new.contains_key(setting)
-            && old
-                .get(setting)
-                .is_some_and(|value| !restricts(state, setting, value))
+        // Removing a setting also ends its disputes, and thus their restrictions.
+        let disputes = before
+            .disputes()
+            .iter()
+            .filter(|dispute| dispute.setting == *setting);
+        let mut values = disputes
+            .filter_map(|dispute| dispute.value.as_ref())
+            .chain(old.get(setting));
+        !new.contains_key(setting) && !values.any(|value| restricts(state, setting, value))
     };
 
     let keeps_disputes = before.disputes() == after.disputes();

@@ -430,3 +430,26 @@ fn lost_revocations_that_are_applied_behind_the_fence_reach_the_partner() {
     assert_denied(&world, &fixture, &removed);
     assert!(disputes(&world).is_empty());
 }
+
+#[test]
+fn fenced_region_does_not_lift_a_disputed_deny() {
+    let (mut world, fixture) = sites();
+    let setting = inline("base");
+    put(
+        &mut world,
+        0,
+        fixture.user,
+        &setting,
+        Some(policy("Deny", "Attachment")),
+    )
+    .unwrap();
+    fail_over(&mut world);
+    recover(&mut world);
+    let backup = world.regions[1].state.clone();
+    restore(&mut world, 1, &backup);
+
+    let mut row = backup.iam_resource(&fixture.user).unwrap().as_ref().clone();
+    row.set(&setting, None);
+    let result = world.propose_now(1, Command::PutIamResource(Box::new(row)));
+    assert!(matches!(result, Err(KmsError::IdentityConflict(_))), "{result:?}");
+}
