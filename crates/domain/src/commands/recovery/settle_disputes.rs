@@ -79,9 +79,22 @@ fn settle_resource(
         row.set(&dispute.setting, dispute.value.clone());
     }
     for dispute in selected {
+        check_target_exists(state, &row, &dispute.setting)?;
         row.close_disputes(&dispute.setting);
     }
     put_iam_resource::store(state, &row)
+}
+
+/// Refuses to keep or adopt a deleted policy or group. It would deny every call, and IAM could not remove it,
+/// because callers identify it by its name. A boundary can be removed without its name.
+fn check_target_exists(state: &State, row: &IamResource, setting: &Setting) -> Result<(), KmsError> {
+    if *setting != Setting::Boundary && state.refers_to_deleted(setting, row.settings().get(setting)) {
+        return Err(KmsError::Validation(format!(
+            "{setting} refers to a deleted policy or group, and would deny every call. Replace it through the \
+             API if you need it, and make the other choice for it with `--setting {setting}`"
+        )));
+    }
+    Ok(())
 }
 
 fn settle_key(state: &State, held: &Key, selected: &[&Dispute], adopted: &[&Dispute]) -> Outcome {

@@ -453,3 +453,27 @@ fn fenced_region_does_not_lift_a_disputed_deny() {
     let result = world.propose_now(1, Command::PutIamResource(Box::new(row)));
     assert!(matches!(result, Err(KmsError::IdentityConflict(_))), "{result:?}");
 }
+
+#[test]
+fn discard_does_not_keep_the_attachment_of_a_deleted_policy() {
+    let (mut world, fixture) = sites();
+    let document = [(Setting::Policy, policy("Deny", "BaseDeny"))];
+    let deny = create(&mut world, IamKind::Policy, "deny", &document);
+    world.converge();
+    delete(&mut world, deny);
+    fail_over(&mut world);
+    let attachment = Setting::AttachedPolicy(deny);
+    put(&mut world, 1, fixture.user, &attachment, Some(Value::Present)).unwrap();
+    recover(&mut world);
+
+    let discard = SettleDisputes {
+        record: world.regions[1].state.disputed_records(None).next().unwrap(),
+        setting: None,
+        adopts: false,
+    };
+    let result = world.propose_now(1, Command::SettleDisputes(discard));
+    assert!(matches!(result, Err(KmsError::Validation(_))), "{result:?}");
+
+    settle_all(&mut world, true);
+    assert_denied(&world, &fixture, &[]);
+}
