@@ -268,16 +268,21 @@ fn keep_newest(edits: &mut Vec<Edit>, edit: Edit) {
 }
 
 /// The FNV-1a hash of a setting's name. Two settings with the same hash merely count as edited together.
+/// Tag keys that differ only in ASCII case do so, because conditions treat them as one tag.
 fn digest(setting: &Setting) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    setting.to_string().bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    let mut name = setting.to_string();
+    if matches!(setting, Setting::Tag(_)) {
+        name.make_ascii_lowercase();
+    }
+    name.bytes().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
-fn close_disputes(history: &mut Option<Arc<History>>, setting: &Setting) {
+fn close_disputes(history: &mut Option<Arc<History>>, is_closed: impl Fn(&Setting) -> bool) {
     if let Some(history) = history.as_mut().filter(|history| !history.disputes.is_empty()) {
         Arc::make_mut(history)
             .disputes
-            .retain(|dispute| dispute.setting != *setting);
+            .retain(|dispute| !is_closed(&dispute.setting));
     }
 }
 
@@ -290,7 +295,8 @@ impl IamResource {
     /// Ends the disputes about a setting. A new value does that by itself, so only an operation that may
     /// write the current value again needs this.
     pub fn close_disputes(&mut self, setting: &Setting) {
-        close_disputes(&mut self.history, setting);
+        let kind = self.kind();
+        close_disputes(&mut self.history, |other| setting.is_same_on(kind, other));
     }
 
     /// The settings and their history.
@@ -328,7 +334,7 @@ impl Key {
     /// See [`IamResource::close_disputes`].
     pub(crate) fn close_disputes(&mut self, setting: &Setting) {
         if let Some(copy) = &mut self.multi_region {
-            close_disputes(&mut copy.history, setting);
+            close_disputes(&mut copy.history, |other| other == setting);
         }
     }
 

@@ -6,7 +6,7 @@ mod key;
 
 use super::kmip::KmipObject;
 use super::policy_text::PolicyText;
-use crate::vocabulary::{AliasName, IamId, KmipScope, Malformed, malformed};
+use crate::vocabulary::{AliasName, IamId, IamKind, KmipScope, Malformed, malformed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -76,6 +76,17 @@ pub fn differences<'a>(one: &'a Settings, other: &'a Settings) -> BTreeSet<&'a S
 }
 
 impl Setting {
+    /// Whether both name the same setting of an IAM resource. The tag keys of users and roles ignore case.
+    /// Only ASCII case counts here, because Unicode's tables can differ between releases.
+    pub(crate) fn is_same_on(&self, kind: IamKind, other: &Self) -> bool {
+        match (kind, self, other) {
+            (IamKind::User | IamKind::Role, Self::Tag(one), Self::Tag(other)) => {
+                one.eq_ignore_ascii_case(other)
+            }
+            _ => self == other,
+        }
+    }
+
     /// The managed policy or group to which this setting refers if it has `value`.
     pub fn reference(&self, value: Option<&Value>) -> Option<IamId> {
         match (self, value?) {

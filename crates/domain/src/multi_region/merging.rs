@@ -28,7 +28,7 @@ struct Merge<'a> {
     is_alias_contested: &'a dyn Fn(&AliasName) -> bool,
 }
 
-/// What happens to a setting that the returning region has changed.
+/// The result for a setting that the returning region has changed.
 enum Verdict {
     /// The returned value replaces the held one.
     Take,
@@ -105,12 +105,10 @@ impl Merge<'_> {
                 merged
                     .settings
                     .extend(value.map(|value| (setting.clone(), value.clone())));
-                if !self.is_certain(setting) {
-                    merged.history.attribute(setting, edit, false);
-                }
+                merged.history.attribute(setting, edit, self.is_move(setting));
             }
             Verdict::Combine(combined) => {
-                // Only the returning region can be the cause of what is missing, such as an undone Destroy.
+                // The returning region has relaxed the setting, for example by recovering a destroyed object.
                 if Some(&combined) != value && !self.have_both_changed(setting) {
                     merged.history.disputes.push(dispute(DisputeKind::Waiting));
                 } else {
@@ -200,7 +198,8 @@ impl Merge<'_> {
 }
 
 /// Whether `region` took no changes after the resolution with this number: it survived that failover, or that
-/// resolution readmitted it after a restore. If the successor's copy is merely older, this region's replaces it.
+/// resolution readmitted it after a restore. If the successor's copy is merely older, this region's replaces
+/// it.
 fn was_present_at(state: &State, region: &RegionName, number: u64) -> bool {
     let member = |number: u64| state.resolution(number)?.motion.member(region);
     let is_readmitted = member(number) != member(number.saturating_sub(1));

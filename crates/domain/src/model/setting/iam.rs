@@ -98,7 +98,12 @@ impl IamResource {
                 self.name = name.to_owned();
             }
             (Setting::Description, Some(Value::Text(text))) => self.description = text,
-            (Setting::Tag(key), Some(Value::Text(text))) => drop(self.tags.insert(key.clone(), text)),
+            (Setting::Tag(key), Some(Value::Text(text))) => {
+                let kind = self.kind();
+                self.tags
+                    .retain(|other, _| !setting.is_same_on(kind, &Setting::Tag(other.clone())));
+                self.tags.insert(key.clone(), text);
+            }
             (Setting::Tag(key), None) => drop(self.tags.remove(key)),
             (setting, value) => {
                 if let Some(provider) = &mut self.provider {

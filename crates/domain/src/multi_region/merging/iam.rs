@@ -64,7 +64,7 @@ fn merged_resource(
         return row.ended();
     }
     let held = row.version();
-    let returned = reported.version();
+    let mut returned = reported.version();
     if !returned.history.is_ahead_of(&held.history) {
         return row.clone();
     }
@@ -77,6 +77,15 @@ fn merged_resource(
             history: Some(returned.history.shared()),
             ..reported.clone()
         };
+    }
+
+    // The two regions can spell the key of one tag differently.
+    for (setting, value) in std::mem::take(&mut returned.settings) {
+        let own = held
+            .settings
+            .keys()
+            .find(|own| own.is_same_on(row.kind(), &setting));
+        returned.settings.insert(own.cloned().unwrap_or(setting), value);
     }
 
     let merge = Merge {

@@ -477,3 +477,26 @@ fn discard_does_not_keep_the_attachment_of_a_deleted_policy() {
     settle_all(&mut world, true);
     assert_denied(&world, &fixture, &[]);
 }
+
+#[test]
+fn tag_of_a_user_is_merged_without_regard_to_case() {
+    let tag = |key: &str| Setting::Tag(key.into());
+    let text = |value: &str| Value::Text(value.into());
+    for (key, returned) in [("team", None), ("TEAM", Some("old"))] {
+        let (mut world, fixture) = sites();
+        put(&mut world, 0, fixture.user, &tag("team"), Some(text("first"))).unwrap();
+        world.converge();
+        put(&mut world, 0, fixture.user, &tag(key), returned.map(text)).unwrap();
+        fail_over(&mut world);
+        put(&mut world, 1, fixture.user, &tag("Team"), Some(text("new"))).unwrap();
+        recover(&mut world);
+        assert_eq!(disputes(&world), ["tag:Team"]);
+
+        settle_all(&mut world, true);
+        let user = world.regions[1].state.iam_resource(&fixture.user).unwrap();
+        assert_eq!(
+            Vec::from_iter(user.tags.values().map(String::as_str)),
+            Vec::from_iter(returned)
+        );
+    }
+}
