@@ -33,7 +33,7 @@ pub const POLICY_BYTES_MAX: usize = 32_768;
 
 /// Maximum combined size of a key's description, policy and tags, including those of replicas that are still
 /// being created, in bytes. It exceeds what AWS KMS's individual limits allow in ASCII (60,160), and is low
-/// enough for the key's row to fit in the image.
+/// enough for the key's row to fit in the image of release 0.5.0.
 pub const KEY_TEXT_BYTES_MAX: usize = 73_728;
 
 /// Maximum number of tags on a key.

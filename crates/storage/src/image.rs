@@ -37,8 +37,6 @@ pub struct ImageOptions {
     /// The maximum size of queued changes, in bytes. Beyond it, the image drops the queue and requests a
     /// rebuild.
     pub queue_bytes_max: usize,
-    /// The maximum size of one row's key and value, in bytes. Larger values are not crash-safe in sled.
-    pub row_bytes_max: usize,
     /// How long changes are batched before they are written, in milliseconds.
     pub gather_ms: u64,
     /// The minimum time between two rebuilds on a running node, in milliseconds.
@@ -51,7 +49,6 @@ impl Default for ImageOptions {
             cache_bytes: 4 << 20,
             surplus_bytes: 8 << 20,
             queue_bytes_max: 64 << 20,
-            row_bytes_max: 90 << 10,
             gather_ms: 200,
             rebuild_interval_ms_min: 10_000,
         }

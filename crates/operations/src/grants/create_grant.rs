@@ -18,7 +18,7 @@ use kms_service::{Call, Service};
 use std::collections::BTreeSet;
 
 /// The maximum total size of a constraint's keys and values. This exceeds any encryption context, and keeps
-/// the grant below the image's row limit of 90 KiB.
+/// the grant below the 90 KiB that the image of release 0.5.0 accepts.
 const CONSTRAINT_BYTES_MAX: usize = 65_536;
 
 /// Creates a grant, which takes effect before the response is sent. If an identical grant with the same

@@ -13,8 +13,6 @@ pub struct ImageChanges {
     encoded: Vec<u8>,
     /// By how much the changes grow the encoded size of the state's rows, in bytes.
     growth_bytes: i64,
-    /// The size of the largest row's key and value, in bytes.
-    largest_row_bytes: usize,
 }
 
 impl ImageChanges {
@@ -25,7 +23,6 @@ impl ImageChanges {
             Some(value) => {
                 self.encoded.push(if old.is_some() { REPLACED } else { CREATED });
                 field::append(&mut self.encoded, value);
-                self.largest_row_bytes = self.largest_row_bytes.max(key.len() + value.len());
             }
             None => self.encoded.push(DELETED),
         }
@@ -37,7 +34,6 @@ impl ImageChanges {
     pub(super) fn append(&mut self, later: &Self) {
         self.encoded.extend_from_slice(&later.encoded);
         self.growth_bytes += later.growth_bytes;
-        self.largest_row_bytes = self.largest_row_bytes.max(later.largest_row_bytes);
     }
 
     pub(super) fn encoded_bytes(&self) -> usize {
@@ -50,10 +46,6 @@ impl ImageChanges {
 
     pub(super) fn growth_bytes(&self) -> i64 {
         self.growth_bytes
-    }
-
-    pub(super) fn largest_row_bytes(&self) -> usize {
-        self.largest_row_bytes
     }
 
     /// Returns the changes in their order.

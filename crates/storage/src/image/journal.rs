@@ -25,6 +25,9 @@ const HEAD: &[u8] = b"head";
 /// is not crash-safe.
 const CHUNK_BYTES: usize = 16 << 10;
 
+/// The size at which a record is split into several sled values. A chunk of the usual size is never split.
+const PART_BYTES: usize = CHUNK_BYTES + ENCRYPTION_OVERHEAD_BYTES + 1;
+
 /// The size at which the reading thread passes on its rows. Single chunks would cost too many wake-ups.
 const READ_BATCH_BYTES: usize = 128 << 10;
 const READ_BATCHES_WAITING_MAX: usize = 8;
@@ -201,19 +204,44 @@ impl Journal {
     }
 
     fn read(&mut self, name: &[u8], what: &str) -> Result<Option<Vec<u8>>, String> {
-        let ciphertext = self.tree.get(name)?;
-        let plaintext = ciphertext.map(|ciphertext| self.cipher.decrypt(&self.aad(name), &ciphertext, what));
-        plaintext.transpose().map_err(|error| error.to_string())
+        let mut ciphertext = Vec::new();
+        for number in 0.. {
+            let Some(part) = self.tree.get(&part_name(name, number))? else {
+                return Ok(None);
+            };
+            ciphertext.extend_from_slice(&part);
+            // Release 0.5.0 wrote longer values, which are complete too.
+            if part.len() != PART_BYTES {
+                break;
+            }
+        }
+
+        let plaintext = self.cipher.decrypt(&self.aad(name), &ciphertext, what);
+        plaintext.map(Some).map_err(|error| error.to_string())
     }
 
+    /// Writes a record. Its last part is shorter than [`PART_BYTES`], and may be empty.
     fn write(&mut self, name: &[u8], plaintext: &[u8]) -> Result<(), String> {
         let ciphertext = self.cipher.encrypt(&self.aad(name), plaintext);
-        self.tree.insert(name, &ciphertext)
+        let mut parts = ciphertext.chunks(PART_BYTES);
+        for number in 0..=ciphertext.len() / PART_BYTES {
+            self.tree
+                .insert(&part_name(name, number), parts.next().unwrap_or_default())?;
+        }
+        Ok(())
     }
 
     fn aad(&self, name: &[u8]) -> Vec<u8> {
         self.cipher.row_aad("image-journal", name, 0)
     }
+}
+
+fn part_name(record: &[u8], number: usize) -> Vec<u8> {
+    let mut name = record.to_vec();
+    if number > 0 {
+        name.extend((number as u64).to_be_bytes());
+    }
+    name
 }
 
 fn stored_bytes(chunk: &[u8]) -> u64 {

@@ -381,23 +381,31 @@ async fn undecodable_row_makes_the_image_unusable() {
 }
 
 #[tokio::test]
-async fn oversized_row_only_disables_the_image() {
+async fn rows_larger_than_a_chunk_round_trip() {
     let folder = TempDir::new().unwrap();
     let mut model = write_image(folder.path()).await;
     let disk = open_disk(folder.path());
-    append(&disk, 20..22).await;
+    append(&disk, 20..21).await;
+
+    // One of the smaller rows fills its first part exactly.
+    let mut changes = ImageChanges::default();
+    for bytes in (16_360..16_376usize).chain([700 << 10]) {
+        let key = bytes.to_be_bytes().to_vec();
+        let value = vec![7; bytes];
+        model.hash.apply(&key, None, Some(&value));
+        changes.push(&key, None, Some(&value));
+        model.rows.insert(key, value);
+    }
     let (image, _, _) = open(&disk, None);
-    let mut batch = model.apply(20);
-    batch.changes.push(b"big", None, Some(&[0; 91 << 10]));
-    image.persist(batch);
-    assert!(!image.needs_rebuild());
-    image.persist(model.apply(21));
+    image.persist(ImageBatch {
+        changes,
+        meta: meta(20, model.hash),
+    });
     drop(image);
-    let (_image, outcome, _) = open(&disk, None);
-    assert!(
-        matches!(outcome, ImageOutcome::Usable(ref meta) if meta.applied.index == 19),
-        "{outcome:?}"
-    );
+
+    let (_image, outcome, rows) = open(&disk, None);
+    assert_eq!(outcome, ImageOutcome::Usable(meta(20, model.hash)));
+    assert_eq!(rows, model.rows);
 }
 
 /// A disk that reports a configurable amount of free space.

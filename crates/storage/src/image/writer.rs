@@ -89,18 +89,9 @@ impl Shared {
 
     pub(super) fn persist(&self, batch: ImageBatch) {
         let bytes = size_bytes(&batch);
-        let too_large = batch.changes.largest_row_bytes() > self.options.row_bytes_max;
 
         let mut state = self.lock();
         if state.mode != Mode::Following {
-            return;
-        }
-        if too_large {
-            tracing::warn!(
-                bytes_max = self.options.row_bytes_max,
-                "a row is too large for the state image; the image is disabled until the node restarts"
-            );
-            state.reset(Mode::Off);
             return;
         }
         if state.queue_bytes + bytes > self.options.queue_bytes_max {
@@ -285,72 +276,43 @@ pub(super) fn spawn(shared: Arc<Shared>, image: Journal) -> Option<JoinHandle<()
         .ok()
 }
 
-/// The reason why a write failed, and the mode to switch to.
-struct Failure {
-    mode: Mode,
-    reason: String,
-}
+const NO_SPACE: &str = "the disk has too little free space";
 
-impl Failure {
-    fn rebuild(reason: String) -> Self {
-        Self {
-            mode: Mode::NeedsRebuild,
-            reason,
-        }
-    }
-
-    fn off(reason: String) -> Self {
-        Self {
-            mode: Mode::Off,
-            reason,
-        }
-    }
-
-    fn no_space() -> Self {
-        Self::rebuild("the disk has too little free space".to_owned())
-    }
-}
-
-/// Writes until the image is closed or disabled. Catches panics, because a rebuild runs the caller's
-/// iterator.
+/// Writes until the image is closed. Catches panics, because a rebuild runs the caller's iterator.
 fn run(shared: &Shared, mut image: Journal) {
     while let Some((work, generation)) = shared.next_work() {
         let done = catch_unwind(AssertUnwindSafe(|| write(shared, &mut image, work, generation)));
-        let done = done.unwrap_or_else(|_| Err(Failure::rebuild("the image writer panicked".to_owned())));
-        if let Err(Failure { mode, reason }) = done {
-            let off = mode == Mode::Off;
-            tracing::warn!(%reason, off_until_restart = off, "discarding the state image");
+        let done = done.unwrap_or_else(|_| Err("the image writer panicked".to_owned()));
+        if let Err(reason) = done {
+            tracing::warn!(%reason, "discarding the state image");
             // A stale image is useless, and the log may need its disk space.
             if let Err(reason) = image.wipe() {
                 tracing::warn!(%reason, "cannot delete the state image");
             }
-            shared.record_failure(mode);
-            if off {
-                return;
-            }
+            shared.record_failure(Mode::NeedsRebuild);
         }
         shared.gather();
     }
 }
 
-fn write(shared: &Shared, image: &mut Journal, work: Work, generation: u64) -> Result<(), Failure> {
+fn write(shared: &Shared, image: &mut Journal, work: Work, generation: u64) -> Result<(), String> {
     if !shared.has_free_space(FREE_BYTES_MIN) {
-        return Err(Failure::no_space());
+        return Err(NO_SPACE.to_owned());
     }
     match work {
         Work::Changes(changes, meta) => {
-            image.append(&changes).map_err(Failure::rebuild)?;
-            image.write_head(&meta).map_err(Failure::rebuild)?;
+            image.append(&changes)?;
+            image.write_head(&meta)?;
             shared.record_write(generation, meta.applied.index, false);
             if image.is_wasteful() {
                 shared.mark_for_rebuild("most of it is obsolete");
                 // The rebuild may have to wait for the disk space that this frees.
-                image.wipe().map_err(Failure::rebuild)?;
+                image.wipe()?;
             }
             Ok(())
         }
         Work::Rebuild(rows, meta) => {
-            image.wipe().map_err(Failure::rebuild)?;
+            image.wipe()?;
             write_all(shared, image, rows, &meta, generation)
         }
     }
@@ -364,15 +326,11 @@ fn write_all(
     rows: ImageRows,
     meta: &ImageMeta,
     generation: u64,
-) -> Result<(), Failure> {
+) -> Result<(), String> {
     let free_before = shared.log.reserve().free_bytes();
     let mut changes = ImageChanges::default();
     for (key, value) in rows {
         changes.push(&key, None, Some(&value));
-        if changes.largest_row_bytes() > shared.options.row_bytes_max {
-            return Err(Failure::off("a row is too large for the image".to_owned()));
-        }
-
         if changes.encoded_bytes() >= WRITE_BATCH_BYTES {
             if !shared.is_current(generation) {
                 return Ok(());
@@ -380,16 +338,16 @@ fn write_all(
             if !shared.has_free_space(FREE_BYTES_MIN) {
                 // The free space was not enough, so wait for more before the next attempt.
                 shared.lock().rebuild_free_bytes_min = free_before.unwrap_or(0) + FREE_BYTES_MIN;
-                return Err(Failure::no_space());
+                return Err(NO_SPACE.to_owned());
             }
             let full = std::mem::take(&mut changes);
-            image.append(&full).map_err(Failure::rebuild)?;
+            image.append(&full)?;
         }
     }
 
-    image.append(&changes).map_err(Failure::rebuild)?;
-    image.write_head(meta).map_err(Failure::rebuild)?;
-    image.close().map_err(Failure::rebuild)?;
+    image.append(&changes)?;
+    image.write_head(meta)?;
+    image.close()?;
 
     shared.lock().rebuild_free_bytes_min = FREE_BYTES_MIN;
     shared.record_write(generation, meta.applied.index, true);
