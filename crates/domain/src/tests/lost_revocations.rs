@@ -113,10 +113,11 @@ fn lost_identity_revocations_apply_in_order_without_additions() {
     let backup = region.state.clone();
 
     user.attached_policies.clear();
-    user.inline_policies
-        .insert("allow".into(), r#"{"Effect":"Allow"}"#.into());
-    user.inline_policies
-        .insert("deny".into(), r#"{"Effect":"Deny"}"#.into());
+    for (name, effect) in [("allow", "Allow"), ("deny", "Deny")] {
+        let text = r#"{"Version":"2012-10-17","Statement":{"Effect":"?","Action":"kms:*","Resource":"*"}}"#;
+        user.inline_policies
+            .insert(name.into(), text.replace('?', effect).as_str().into());
+    }
     put(&mut region, &user).expect("changed");
     put(&mut region, &policy.ended()).expect("deleted");
     run_all(
