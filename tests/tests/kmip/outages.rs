@@ -99,6 +99,8 @@ async fn destroy_that_a_restore_lost_is_applied_as_a_disable() -> anyhow::Result
     )
     .await?;
     assert_eq!(client.get(&kept).await?, [2; 32]);
+    let listed = cluster.kmsctl(&["kmip", "list"])?;
+    assert_eq!(listed.matches("Disabled").count(), 1, "{listed}");
 
     cluster.kmsctl(&["kmip", "recover", &destroyed])?;
     assert_eq!(client.get(&destroyed).await?, [1; 32]);

@@ -238,6 +238,8 @@ fn describe(state: &State, key: &Key, object: &KmipObject, now: Timestamp) -> v1
         length_bytes: object.content.length_bytes,
         state: if is_pending(state, key, object) {
             "Pending".to_owned()
+        } else if object.is_disabled && !object.is_destroyed() {
+            "Disabled".to_owned()
         } else {
             object.state_at(now).to_string()
         },
