@@ -344,6 +344,7 @@ fn fenced_region_offers_only_the_revocations_of_its_level() {
         (13, "NOT_READMITTED", false),
         (14, "NOT_READMITTED", true),
         (14, "ROLLED_BACK", false),
+        (14, "DISMISSED", false),
     ] {
         let mut world = World::healthy();
         world.restore(US, cause);

@@ -166,7 +166,8 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         .and_then(|health| health.fence_cause.as_deref());
 
     let level = region.best_node().map_or(0, |node| node.feature_level);
-    let identities = if level >= FENCED_REVOCATIONS_LEVEL && cause != Some("ROLLED_BACK") {
+    let is_restored = !matches!(cause, Some("ROLLED_BACK" | "DISMISSED"));
+    let identities = if level >= FENCED_REVOCATIONS_LEVEL && is_restored {
         " In accounts whose home it was, you can also delete access keys and remove permissions."
     } else {
         ""
