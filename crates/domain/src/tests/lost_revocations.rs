@@ -142,6 +142,19 @@ fn lost_identity_revocations_apply_in_order_without_additions() {
 }
 
 #[test]
+fn lost_removal_of_a_tag_can_grant() {
+    let mut region = region_at(FEATURE_LEVEL);
+    let mut user = new(IamKind::User, 1, "alice");
+    user.tags.insert("suspended".into(), "yes".into());
+    let mut user = put(&mut region, &user).expect("created");
+    let backup = region.state.clone();
+
+    user.tags.clear();
+    put(&mut region, &user).expect("changed");
+    assert!(backup.revocations_until(&region.state)[0].can_grant(&backup));
+}
+
+#[test]
 fn lost_policy_never_overwrites_a_newer_one() {
     let mut region = region_at(FEATURE_LEVEL);
     let key = region.create(1);

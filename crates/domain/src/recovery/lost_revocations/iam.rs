@@ -57,9 +57,11 @@ fn can_revoke(later: &State, change: &LostIamSetting) -> bool {
     }
 }
 
-/// Whether the change writes a value, or removes one that may have a Deny statement.
+/// Whether the change writes a value, or removes a tag or a value that may have a Deny statement.
 pub(super) fn can_grant(state: &State, change: &LostIamSetting) -> bool {
-    change.later.is_some() || may_deny(state, &change.setting, change.restored.as_ref())
+    change.later.is_some()
+        || matches!(change.setting, Setting::Tag(_))
+        || may_deny(state, &change.setting, change.restored.as_ref())
 }
 
 fn may_deny(state: &State, setting: &Setting, value: Option<&Value>) -> bool {

@@ -26,12 +26,11 @@ impl Revocation {
         self.remedy(state).is_some()
     }
 
-    /// Whether applying it can also grant access, because it writes a setting or removes a Deny statement.
+    /// Whether applying it can also grant access, because it writes a setting, removes a Deny statement, or
+    /// removes a tag or an alias that such a statement may test.
     pub fn can_grant(&self, state: &State) -> bool {
         match self {
-            Self::KeyPolicy(_) => true,
-            Self::KeyTag(tag) => tag.later.is_some(),
-            Self::Alias(alias) => alias.later.is_some(),
+            Self::KeyPolicy(_) | Self::KeyTag(_) | Self::Alias(_) => true,
             Self::IamSetting(change) => iam::can_grant(state, change),
             Self::Key(_)
             | Self::Grant(_)
@@ -147,7 +146,8 @@ fn run_if(is_needed: bool, command: Command) -> Option<Remedy> {
     is_needed.then(|| Remedy::Run(Box::new(command)))
 }
 
-/// Replaces a restored value with the lost one. It never overwrites a third value, which may be a newer revocation.
+/// Replaces a restored value with the lost one. It never overwrites a third value, which may be a newer
+/// revocation.
 pub(super) fn replace<T: PartialEq>(
     current: T,
     restored: T,
