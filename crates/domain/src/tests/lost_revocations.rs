@@ -1,6 +1,7 @@
 //! A restore stores the revocations of a later state, and operators settle them.
 
 use super::iam::{access_key, grant, new, put, raise, region_at};
+use super::replicating::{pair, peer};
 use super::restore::restore;
 use super::test_region::{TestRegion, account, set_alias};
 use crate::feature_level::{FEATURE_LEVEL, IAM_LEVEL, KEPT_REVOCATIONS_LEVEL};
@@ -152,6 +153,18 @@ fn lost_removal_of_a_tag_can_grant() {
     user.tags.clear();
     put(&mut region, &user).expect("changed");
     assert!(backup.revocations_until(&region.state)[0].can_grant(&backup));
+}
+
+#[test]
+fn newer_resource_with_unreplicated_changes_is_listed() {
+    let mut region = region_at(FEATURE_LEVEL);
+    let backup = region.state.clone();
+    put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
+    assert_eq!(backup.revocations_until(&region.state), []);
+
+    run_all(&mut region, [pair(peer("eu-west-1", 2))]);
+    let found = backup.revocations_until(&region.state);
+    assert!(found[0].describe(&backup).contains("user/alice"), "{found:?}");
 }
 
 #[test]

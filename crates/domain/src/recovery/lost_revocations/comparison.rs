@@ -2,10 +2,11 @@
 
 use super::iam;
 use crate::model::command::{EndGrant, OfferKey, RemoveProxyCredential};
-use crate::model::identity::{AccessKeyStatus, AccountStatus};
+use crate::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
 use crate::model::key::{Alias, Key, KeyName, Material};
 use crate::model::kmip::KmipObject;
 use crate::model::lost_revocations::{LostAlias, LostKeyPolicy, LostKeyTag, LostKmipState, Revocation};
+use crate::model::multi_region::RecordId;
 use crate::model::protection::ProtectedAccount;
 use crate::model::proxy_store::{OfferedKey, ProxyStore};
 use crate::{Row, State};
@@ -70,7 +71,12 @@ impl Comparison<'_> {
                 AccessKeyStatus::Inactive => self.found.push(Revocation::InactiveAccessKey(row.id)),
                 AccessKeyStatus::Deleted => self.found.push(Revocation::DeletedAccessKey(row.id)),
             },
-            Row::IamResource(row) => self.found.extend(iam::compare(self.restored, self.later, row)),
+            Row::IamResource(row) => {
+                self.found.extend(iam::compare(self.restored, self.later, row));
+                if !row.deleted && self.restored.iam_resource(&row.id).is_none() {
+                    self.new_record(IdentityId::IamResource(row.id).into(), &row.arn());
+                }
+            }
             Row::Block(block) => self.add_if(!is_removed, Revocation::Block(block.as_ref().clone())),
             Row::ProxyStore(store) => self.proxy_store(store),
             Row::RevocationList(list) => {
@@ -140,6 +146,23 @@ impl Comparison<'_> {
         self.add_if(is_deleted || !key.enabled, Revocation::Key(key.name));
         if let Some(restored) = restored {
             self.key_settings(restored, key);
+        } else if key.shares_settings() && !key.is_replica() {
+            self.new_record(key.name.into(), &format!("key {}", key.name));
+        }
+    }
+
+    /// Reports a record that only a peer can bring back, if that peer's copy may be outdated. The restored state
+    /// has no settings to compare.
+    fn new_record(&mut self, record: RecordId, name: &str) {
+        let later = self.later;
+        if later
+            .peers()
+            .any(|peer| later.outbox_row(&peer.name, &record).is_some())
+        {
+            self.found.push(Revocation::Manual(format!(
+                "Check the policies and tags of {name} if a peer brings it back, because its last change had \
+                 not reached every peer"
+            )));
         }
     }
 
