@@ -148,8 +148,8 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
     let mut request = route.copy_blocks_request();
     let (mut client, mut held) = list_copies(shared, peer, &request).await?;
 
-    let trusts_peer = accepts_unverified(shared, &own, peer);
     for _ in 0..REQUESTS_MAX {
+        let trusts_peer = accepts_unverified(shared, &own, peer);
         restore(shared, &own, &key, &held.former, trusts_peer).await?;
 
         // Read after the listing, so that a block that another node has just copied is not mistaken for a
@@ -227,11 +227,15 @@ async fn list_copies(
 /// Whether this region accepts returned blocks from `peer` although their tags do not verify.
 ///
 /// A recreated region lacks the MAC key of its predecessor. It believes a stand-in partner, which can add
-/// blocks anyway. It believes other peers only while it has no keys whose use they could stop.
+/// blocks anyway. It believes other peers only while it has no keys whose use they could stop. Until it joins
+/// the council, it cannot tell whether it had a predecessor.
 fn accepts_unverified(shared: &Shared, own: &Region, peer: &PeerRegion) -> bool {
+    let state = shared.region.state();
     let is_restored = own.as_of.is_some();
-    let is_empty = shared.region.state().keys().next().is_none();
-    !is_restored && (is_empty || shared.partners.contains(&peer.name))
+    let is_empty = state.keys().next().is_none();
+    let may_have_predecessor = !state.is_council_member() || state.loss(&own.name).is_some();
+
+    !is_restored && ((is_empty && may_have_predecessor) || shared.partners.contains(&peer.name))
 }
 
 /// Enforces the copies from earlier incarnations whose tags verify, or all of them if `trusts_peer` is set.

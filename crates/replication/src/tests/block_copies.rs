@@ -1,5 +1,5 @@
-//! A peer stores a copy of a region's blocks. It cannot forge blocks for a region that has keys, and a
-//! rollback of the region does not delete them.
+//! A peer stores a copy of a region's blocks. It cannot forge blocks, unless the region may just have been
+//! recreated. A rollback of the region does not delete them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,13 @@ use kms_domain::model::command::{RaiseFeatureLevel, UpdatePeerBlocks};
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::recovery::Loss;
+use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Row, State};
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 
+use super::dismissal::Council;
 use super::fixture::{TestDial, TestRegion, account_id, clock};
 use crate::{Handle, Limits, LocalRegion, Options, start};
 
@@ -63,7 +65,25 @@ fn copies(peer: &TestRegion, of: &TestRegion) -> usize {
 
 #[tokio::test]
 async fn forged_copy_is_discarded_and_not_enforced() {
-    let (former, restored, peer) = (region("us-east-1"), region("us-east-1"), region("eu-west-1"));
+    let restored = region("us-east-1");
+    let row = Row::Region(Arc::new(Region {
+        as_of: Some(Timestamp(1)),
+        ..Region::clone(&restored.row())
+    }));
+    let (state, index) = restored.disks();
+    let others = state.rows().filter(|row| !matches!(row, Row::Region(_)));
+    restored.run_on((State::from_rows(others.chain([row])), index));
+    assert_discards_forgery(&restored, &region("eu-west-1"), false).await;
+
+    assert_discards_forgery(&region("us-east-1"), &region("eu-west-1"), true).await;
+
+    // A member that was never lost has no predecessor.
+    let council = Council::new(KEPT_REVOCATIONS_LEVEL);
+    assert_discards_forgery(council.site(), &region("sa-east-1"), false).await;
+}
+
+async fn assert_discards_forgery(owner: &Arc<TestRegion>, peer: &Arc<TestRegion>, has_key: bool) {
+    let former = region("us-east-1");
     peer.pin(&former, &["https://us"]);
     let forged = PeerBlock {
         is_lifted: false,
@@ -78,13 +98,14 @@ async fn forged_copy_is_discarded_and_not_enforced() {
         discard: Vec::new(),
     }))
     .unwrap();
-    let handle = connect(&restored, &peer).await;
-    restored.replicate(1, &peer);
-    assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
-    assert_eq!(
-        (restored.state().blocks().len(), copies(&peer, &restored)),
-        (0, 0)
-    );
+
+    let handle = connect(owner, peer).await;
+    if has_key {
+        owner.replicate(1, peer);
+    }
+    let failed = handle.copy_blocks_to_peers(TIMEOUT).await;
+    assert!(!failed.contains(&peer.row().name));
+    assert_eq!((owner.state().blocks().len(), copies(peer, owner)), (0, 0));
     handle.shutdown().await;
 }
 

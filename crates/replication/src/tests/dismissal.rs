@@ -18,10 +18,10 @@ const NAMES: [&str; 3] = ["ap-southeast-1", "eu-west-1", "us-east-1"];
 const SITE: usize = 2;
 
 /// A council of three. The site is paired with the others, but they are not paired with it.
-struct Council([Arc<TestRegion>; 3]);
+pub(super) struct Council([Arc<TestRegion>; 3]);
 
 impl Council {
-    fn new(level: u32) -> Self {
+    pub(super) fn new(level: u32) -> Self {
         let council = Self(NAMES.map(TestRegion::new));
         for region in &council.0 {
             region
@@ -36,12 +36,12 @@ impl Council {
         council
     }
 
-    fn site(&self) -> &Arc<TestRegion> {
+    pub(super) fn site(&self) -> &Arc<TestRegion> {
         &self.0[SITE]
     }
 
-    /// Has the `adopters` adopt the next resolution. Its nth vote names region n, and has the signature of the
-    /// nth of the `signers`.
+    /// Has the `adopters` adopt the next resolution. Its nth vote names region n, and has the signature of
+    /// the nth of the `signers`.
     fn decide(&self, signers: &[usize], adopters: &[usize], edit: fn(&mut Motion)) {
         let state = self.0[0].state();
         let newest = state.newest_resolution();
