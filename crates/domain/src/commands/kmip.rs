@@ -115,7 +115,8 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
         return Ok((Reply::Done, regional_change(key)));
     }
 
-    if let Some((key, object)) = state.kmip_object(name)
+    if let Some(key) = state.key(name)
+        && let Some(object) = key.recorded_kmip_object()
         && key.is_replica()
         && key.deletion.is_some()
         && !object.is_destroyed()
