@@ -2,7 +2,7 @@
 //! moved, and it can no longer rely on receiving revocations.
 //!
 //! One peer may lie, so the region needs either resolutions that a majority has signed, or the word of most
-//! of its peers. A region that left the council without being lost is never fenced.
+//! regions. A region that left the council without being lost is never fenced.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -27,12 +27,13 @@ use crate::receiver::verify;
 pub(crate) struct DismissalReporters(Mutex<BTreeSet<RegionName>>);
 
 impl DismissalReporters {
-    /// Adds a peer, and returns whether the reporters are now several and a majority of the peers.
+    /// Adds a peer, and returns whether the reporters are now a majority of the regions, counting this one.
+    /// With fewer, the two halves of a split brain could fence each other.
     fn add(&self, state: &State, peer: &RegionName) -> bool {
         let mut reporters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         reporters.insert(peer.clone());
         reporters.retain(|reporter| state.peer(reporter).is_some());
-        reporters.len() > 1 && reporters.len() * 2 > state.peers().count()
+        reporters.len() * 2 > state.peers().count() + 1
     }
 }
 
@@ -100,8 +101,8 @@ pub(crate) async fn follow(shared: &Shared, peer: &RegionName, response: &pb::Gr
 
 /// Whether the two resolutions prove that this incarnation was dismissed while it was lost.
 fn is_proof(state: &State, own: &Region, loss: &Resolution, dismissal: &Resolution) -> bool {
-    // A region returns by adopting the resolution of its loss. If it has that resolution, it may have returned
-    // and then left on purpose.
+    // A region returns by adopting the resolution of its loss. If it has that resolution, it may have
+    // returned and then left on purpose.
     let has_missed_loss = state.is_council_member() && state.resolution(loss.number).is_none();
     let was_lost = loss.motion.lost.contains(&own.name);
     let was_dismissed = dismissal.number > loss.number && dismissal.motion.member(&own.name).is_none();
