@@ -18,7 +18,8 @@ use crate::key_name::{decode_key_name, encode_key_name};
 
 const DISABLES_PER_PAGE: usize = 32;
 
-/// How far a reported disable may lie in the future. This tolerates wrong clocks, but always leaves room for a later one.
+/// How far a reported disable may lie in the future. This tolerates wrong clocks, but always leaves room for
+/// a later one.
 const DISABLE_AHEAD_DAYS_MAX: u32 = 36_500;
 
 /// The position in a peer's two lists of disables.
@@ -29,17 +30,18 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Moves past the pages of a response, or back to the start once both lists have ended.
+    /// Moves past the full pages of a response, or back to the start once both lists have ended. The shorter
+    /// list repeats its last page, so that new entries there do not wait for the longer list.
     pub(super) fn advance(&mut self, response: &pb::GreetResponse) {
         if is_last_page(response) {
             *self = Self::default();
             return;
         }
 
-        if let Some(last) = linked_disables(response).last() {
+        if let Some(last) = linked_disables(response).get(DISABLES_PER_PAGE - 1) {
             self.linked.clone_from(&last.key);
         }
-        if let Some(last) = response.kmip_disables.last() {
+        if let Some(last) = response.kmip_disables.get(DISABLES_PER_PAGE - 1) {
             self.kmip.clone_from(&last.key);
         }
     }
@@ -193,4 +195,34 @@ fn decode_kmip(report: &pb::KmipDisable) -> Option<DisableKmipCopy> {
         },
         state: report.state.parse().ok()?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_list_is_repeated_while_the_long_one_continues() {
+        let key = Some(pb::KeyName::default());
+        let linked = pb::PendingDisable {
+            key: key.clone(),
+            ..Default::default()
+        };
+        let kmip = pb::KmipDisable {
+            key: key.clone(),
+            ..Default::default()
+        };
+        let response = pb::GreetResponse {
+            revocations: Some(pb::Revocations {
+                disables: vec![linked],
+                ..Default::default()
+            }),
+            kmip_disables: vec![kmip; DISABLES_PER_PAGE],
+            ..Default::default()
+        };
+
+        let mut cursor = Cursor::default();
+        cursor.advance(&response);
+        assert_eq!((cursor.linked, cursor.kmip), (None, key));
+    }
 }
