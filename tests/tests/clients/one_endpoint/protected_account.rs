@@ -107,14 +107,29 @@ async fn run(release: Option<&Path>) -> anyhow::Result<()> {
 
     site.run("sed -i /protected_accounts/d topology.toml").await?;
     assert!(site.apply().await?.contains("stays protected"));
-    site.run("sed -i /witness/d topology.toml").await?;
+    site.run("sed -i.old /witness/d topology.toml").await?;
     assert!(
         site.apply()
             .await
             .is_err_and(|error| error.to_string().contains("cannot change"))
     );
+
+    site.run("mv topology.toml.old topology.toml").await?;
+    revoke_witness(&site).await?;
     site.passed();
     Ok(())
+}
+
+/// The revocation of the witness's only node is withheld, and fails, until that node has stopped.
+async fn revoke_witness(site: &Site) -> anyhow::Result<()> {
+    let revoke = "kmsctl certificates revoke topology.toml --out prod ap-southeast-1/node-1 --yes";
+    let error = site.run(revoke).await.err().context("the command succeeded")?;
+    assert!(error.to_string().contains("is not in force"), "{error}");
+
+    let witness = site.node("ap-southeast-1", 1);
+    witness.signal(Signal::SIGKILL)?;
+    witness.wait_gone(WITHIN)?;
+    site.run(revoke).await.map(drop)
 }
 
 async fn upgrade(site: &mut Site) -> anyhow::Result<()> {
