@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use kms_proto::admin::v1::{AddSealRequest, SealStatus, TestSealRequest};
+use kms_proto::admin::v1::{AddSealRequest, RegionStatusResponse, SealStatus, TestSealRequest};
 use kms_seal::Provider;
 use kms_setup::seals::{DEFAULT_SEAL, RegionSeals};
 
@@ -56,7 +56,8 @@ async fn converge_region(
     // A topology without a section has not asked for a plain file on nodes that have moved to other seals.
     let mut problems = Vec::new();
     let mut has_opened = false;
-    if installation.topology.seal_section(&region.name).is_some() {
+    let has_section = installation.topology.seal_section(&region.name).is_some();
+    if has_section {
         for (name, _) in seals.declared().filter(|(_, provider)| provider.is_automatic()) {
             problems.extend(add_or_test(installation, region, name, report).await?);
             has_opened = true;
@@ -67,6 +68,14 @@ async fn converge_region(
     }
 
     let missing = missing_seals(installation, region, &seals);
+    if has_section
+        && !has_opened
+        && let Some((node, _)) = region.nodes.iter().find(|(_, status)| has_no_seal(status))
+    {
+        let problem = format!("{node} has no seal, so it could not start again");
+        return Ok([vec![problem], missing].concat());
+    }
+
     let can_start = has_opened
         || region
             .nodes
@@ -79,6 +88,11 @@ async fn converge_region(
         report.warn(warning);
     }
     Ok(Vec::new())
+}
+
+/// Whether a running node has its root key only in memory, as when its configuration no longer names its file.
+fn has_no_seal(status: &RegionStatusResponse) -> bool {
+    status.seals.as_ref().is_some_and(|node| node.seals.is_empty())
 }
 
 /// Iterates over the seals that the nodes had before this step.
@@ -147,7 +161,7 @@ async fn add_or_test(
 fn missing_seals(installation: &Installation, region: &Region, seals: &RegionSeals) -> Vec<String> {
     let context = &region.name;
     let has_section = installation.topology.seal_section(context).is_some();
-    let reports_seals = held_seals(region).next().is_some();
+    let reports_seals = region.nodes.iter().any(|(_, status)| status.seals.is_some());
 
     let mut warnings = Vec::new();
     for (name, provider) in seals.declared() {
