@@ -21,7 +21,8 @@ pub struct RegionRecord {
     pub must_require_backup: bool,
     /// Whether this incarnation has been a council member.
     pub joined_council: bool,
-    /// The seals that the nodes have, and the declared seals that they once had. `None` if that is unknown.
+    /// The seals that the nodes have, and the declared seals that they may have had. `None` if that is
+    /// unknown.
     pub seals: Option<BTreeSet<String>>,
     /// The seals that have left the topology, and without which every node was seen to have a tested seal.
     pub unused_seals: BTreeSet<String>,

@@ -117,7 +117,8 @@ impl RegionSeals {
         Some(section)
     }
 
-    /// Fails if the topology points an existing seal to another key, since one name cannot have both settings.
+    /// Fails if the topology points an existing seal to another key, since one name cannot have both
+    /// settings.
     pub(crate) fn check_keys_are_unchanged(&self) -> anyhow::Result<()> {
         for file in self.previous.iter().filter(|file| file.is_replaced) {
             for (name, old) in &file.entries {
@@ -144,10 +145,17 @@ impl RegionSeals {
         Ok(())
     }
 
-    /// Forgets that a seal was unused once it is declared again, because an operator may then add it at any time.
+    /// Forgets that a seal was unused once it is declared again, because an operator may then add it at any
+    /// time. If an existing region's seals are unknown, records those of its files, so that apply can tell
+    /// which are new.
     pub(crate) fn update_record(&self, out: &Path, region: &str) -> anyhow::Result<()> {
         let mut record = self.record.clone();
         record.unused_seals.retain(|name| !self.declares(name));
+        if record.incarnation.is_some() && record.seals.is_none() && !self.previous.is_empty() {
+            let names = self.previous.iter().flat_map(|file| file.entries.keys());
+            record.seals = Some(names.cloned().collect());
+        }
+
         if record == self.record {
             return Ok(());
         }
@@ -168,7 +176,8 @@ fn is_automatic(settings: &Table) -> bool {
     provider_of(settings).is_some_and(Provider::is_automatic)
 }
 
-/// Splits a `[seal]` section as `kmsd` does: settings outside a named table form a seal named after its provider.
+/// Splits a `[seal]` section as `kmsd` does: settings outside a named table form a seal named after its
+/// provider.
 fn entries_of(section: &Table) -> Entries {
     let mut named = Entries::new();
     let mut unnamed = Table::new();

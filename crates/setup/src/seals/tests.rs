@@ -73,6 +73,10 @@ fn existing_seal_cannot_move_to_another_token() -> anyhow::Result<()> {
         generate(out, &moved.replace("seal.hsm", "seal.next"))?,
         ["hsm", "next"]
     );
+
+    // Only the second seal is certainly new, so apply may add only that one.
+    let seen = RegionRecord::read(out, REGION)?.seals;
+    assert_eq!(seen, Some(["hsm".to_owned()].into()));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
-//! The step of `kmsctl setup apply` that adds and tests the topology's automatic seals, and records which seals
-//! the nodes no longer need. It prints the commands for shares, passphrases and removals, but never runs them.
+//! The step of `kmsctl setup apply` that adds and tests the topology's automatic seals, and records which
+//! seals the nodes no longer need. It prints the commands for shares, passphrases and removals, but never
+//! runs them.
 
 use std::collections::BTreeSet;
 
@@ -47,7 +48,9 @@ async fn converge_region(
         RegionSeals::read(&installation.topology, &installation.out, &region.name).map_err(file_error)?;
     let held: BTreeSet<String> = held_seals(region).map(|seal| seal.name.clone()).collect();
     region.update_record(installation, |record| {
-        let seen = record.seals.get_or_insert_default();
+        // Without a history, any declared seal may have been removed on purpose.
+        let declared = || seals.declared().map(|(name, _)| name.to_owned()).collect();
+        let seen = record.seals.get_or_insert_with(declared);
         seen.retain(|name| seals.declares(name));
         seen.extend(held.iter().cloned());
         record.unused_seals.retain(|name| !held.contains(name));
@@ -90,7 +93,8 @@ async fn converge_region(
     Ok(Vec::new())
 }
 
-/// Whether a running node has its root key only in memory, as when its configuration no longer names its file.
+/// Whether a running node has its root key only in memory, as when its configuration no longer names its
+/// file.
 fn has_no_seal(status: &RegionStatusResponse) -> bool {
     status.seals.as_ref().is_some_and(|node| node.seals.is_empty())
 }
@@ -100,8 +104,8 @@ fn held_seals(region: &Region) -> impl Iterator<Item = &SealStatus> {
     region.nodes.iter().flat_map(|(_, status)| seals_of(status))
 }
 
-/// Makes sure that an automatic seal opens on every node, or returns why it does not. The nodes take turns, so
-/// that a wrong PIN reaches a token only once, and a shared token gets only one key pair.
+/// Makes sure that an automatic seal opens on every node, or returns why it does not. The nodes take turns,
+/// so that a wrong PIN reaches a token only once, and a shared token gets only one key pair.
 async fn add_or_test(
     installation: &Installation,
     region: &mut Region,
@@ -115,7 +119,7 @@ async fn add_or_test(
         .is_some_and(|seen| seen.contains(name));
     if was_seen && held_seals(region).all(|seal| seal.name != name) {
         return Ok(Some(format!(
-            "{0} no longer has seal \"{name}\". If it was removed on purpose, delete it from the topology. Otherwise \
+            "{0} lacks seal \"{name}\". If it was removed on purpose, delete it from the topology. Otherwise \
              run: kmsctl --context {0} seal add {name}",
             region.name
         )));
@@ -156,8 +160,8 @@ async fn add_or_test(
     Ok(None)
 }
 
-/// Returns a warning for each declared seal that only an operator may add. Any seal of the same provider counts,
-/// because a restore may rename shares.
+/// Returns a warning for each declared seal that only an operator may add. Any seal of the same provider
+/// counts, because a restore may rename shares.
 fn missing_seals(installation: &Installation, region: &Region, seals: &RegionSeals) -> Vec<String> {
     let context = &region.name;
     let has_section = installation.topology.seal_section(context).is_some();

@@ -54,6 +54,7 @@ async fn create(installation: &Installation, region: &mut Region) -> Result<(), 
     let topology = &installation.topology;
     region.update_record(installation, |record| {
         record.bootstrap_stores = stores;
+        record.seals.get_or_insert_default();
         record.must_require_backup = topology.backup.is_some() && !topology.is_development();
     })?;
 

@@ -64,7 +64,7 @@ async fn restore_after_removing_the_hsm(site: &mut Site) -> anyhow::Result<()> {
     site.run("kmsctl seal add recovery --provider shamir --shares-out shares")?;
     site.back_up("before.backup")?;
     site.run("kmsctl seal remove hsm --yes")?;
-    site.assert_fails(APPLY, "no longer has seal \"hsm\"");
+    site.assert_fails(APPLY, "lacks seal \"hsm\"");
 
     // With the shares, the removed seal is not needed. A damaged record casts doubt on the other seals.
     let node = site.lose_nodes()?;
