@@ -1,7 +1,7 @@
 //! Runs `kmsctl status`, and does what it says until it reports no problem.
 
 use super::installation::APPLY;
-use super::operator::Operator;
+use super::operator::{Operator, SHARES};
 use super::plan::Delay;
 use anyhow::{Context, bail, ensure};
 use kms_harness::packet_filter::start_all_nodes;
@@ -217,6 +217,7 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
             }
             return Ok(());
         }
+        "seal_reinstated" => vec![format!("kmsctl -c {region} seal add {SHARES} --keep")],
         "seals_differ" => vec![operator.add_shares(region)],
         "revocation_missing" => vec!["kmsctl certificates revoke topology.toml --out prod".to_owned()],
         "protection_incomplete" if !problem.summary.contains('`') => vec![APPLY.to_owned()],
