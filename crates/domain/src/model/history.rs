@@ -8,7 +8,7 @@
 use super::iam::IamResource;
 use super::key::Key;
 use super::multi_region::RecordId;
-use super::setting::{Setting, Settings, Value};
+use super::setting::{Setting, Settings, Value, differences};
 use crate::vocabulary::{Incarnation, RegionName, first_counter};
 use std::sync::{Arc, LazyLock};
 
@@ -53,11 +53,11 @@ pub struct Dispute {
     pub region: RegionName,
     /// The edit that set it.
     pub edit: Edit,
-    /// What the returned value does until the decision.
+    /// The effect of the returned value until the decision.
     pub kind: DisputeKind,
 }
 
-/// What the returned value of a [`Dispute`] does until someone decides.
+/// The effect of the returned value of a [`Dispute`] until someone decides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DisputeKind {
     /// It has no effect.
@@ -211,7 +211,8 @@ impl History {
             self.last_edits.push(last);
         }
 
-        // A setting loses all its edits at once, because `dropped` stands in only for settings without any.
+        // A setting loses all its edits at once, because `dropped` is consulted only for settings without
+        // any.
         while self.last_edits.len() > LAST_EDITS_MAX {
             let oldest = self.last_edits[0].setting;
             for last in self.last_edits.extract_if(.., |last| last.setting == oldest) {
@@ -257,6 +258,23 @@ impl History {
         };
         let entries = self.known.len() + self.last_edits.len() + self.dropped.len() + self.disputes.len();
         entries * ENTRY_BYTES + self.disputes.iter().map(text_bytes).sum::<usize>() <= HISTORY_BYTES_MAX
+    }
+}
+
+impl Version {
+    /// Whether a setting was edited since `earlier`, but has the same value again.
+    pub(crate) fn has_reverted_edits(&self, earlier: &Self) -> bool {
+        let changed: Vec<u64> = differences(&self.settings, &earlier.settings)
+            .into_iter()
+            .map(digest)
+            .collect();
+        let listed = self
+            .history
+            .last_edits
+            .iter()
+            .filter(|last| !changed.contains(&last.setting));
+        let mut edits = listed.map(|last| &last.edit).chain(&self.history.dropped);
+        edits.any(|edit| !earlier.history.knows(*edit))
     }
 }
 

@@ -73,8 +73,12 @@ impl Comparison<'_> {
             },
             Row::IamResource(row) => {
                 self.found.extend(iam::compare(self.restored, self.later, row));
-                if !row.deleted && self.restored.iam_resource(&row.id).is_none() {
-                    self.new_record(IdentityId::IamResource(row.id).into(), &row.arn());
+
+                let restored = self.restored.iam_resource(&row.id);
+                if !row.deleted
+                    && restored.is_none_or(|held| row.version().has_reverted_edits(&held.version()))
+                {
+                    self.check_peers(IdentityId::IamResource(row.id).into(), &row.arn());
                 }
             }
             Row::Block(block) => self.add_if(!is_removed, Revocation::Block(block.as_ref().clone())),
@@ -129,7 +133,8 @@ impl Comparison<'_> {
         if restored.is_none() && key.multi_region.is_none() {
             return;
         }
-        // The owner of a protected key may only have released this copy. Disabling it would disable all copies.
+        // The owner of a protected key may only have released this copy. Disabling it would disable all
+        // copies.
         if is_deleted && self.restored.is_partner_copy(key) {
             return;
         }
@@ -146,21 +151,24 @@ impl Comparison<'_> {
         self.add_if(is_deleted || !key.enabled, Revocation::Key(key.name));
         if let Some(restored) = restored {
             self.key_settings(restored, key);
-        } else if key.shares_settings() && !key.is_replica() {
-            self.new_record(key.name.into(), &format!("key {}", key.name));
+        }
+
+        let is_managed = key.shares_settings() && !key.is_replica();
+        if is_managed && restored.is_none_or(|held| key.version().has_reverted_edits(&held.version())) {
+            self.check_peers(key.name.into(), &format!("key {}", key.name));
         }
     }
 
-    /// Reports a record that only a peer can bring back, if that peer's copy may be outdated. The restored state
-    /// has no settings to compare.
-    fn new_record(&mut self, record: RecordId, name: &str) {
+    /// Reports a record whose changes the comparison cannot show, if a peer may have only some of them. The
+    /// record is newer than the restored state, or a setting was changed and then changed back.
+    fn check_peers(&mut self, record: RecordId, name: &str) {
         let later = self.later;
         if later
             .peers()
             .any(|peer| later.outbox_row(&peer.name, &record).is_some())
         {
             self.found.push(Revocation::Manual(format!(
-                "Check the policies and tags of {name} if a peer brings it back, because its last change had \
+                "Check the policies and tags of {name} after the readmission, because its last change had \
                  not reached every peer"
             )));
         }

@@ -500,3 +500,17 @@ fn tag_of_a_user_is_merged_without_regard_to_case() {
         );
     }
 }
+
+#[test]
+fn restore_lists_a_permission_whose_addition_alone_has_replicated() {
+    let (mut world, fixture) = sites();
+    set_all(&mut world, &fixture, 0, &[InlineAllow, ProtectedPolicy], false);
+    let backup = world.regions[0].state.clone();
+    set_all(&mut world, &fixture, 0, &[InlineAllow, ProtectedPolicy], true);
+    world.converge();
+
+    set_all(&mut world, &fixture, 0, &[InlineAllow, ProtectedPolicy], false);
+    assert_eq!(backup.revocations_until(&world.regions[0].state).len(), 2);
+    world.converge();
+    assert_eq!(backup.revocations_until(&world.regions[0].state), []);
+}
