@@ -8,6 +8,7 @@ use kms_domain::model::command::{
     CreateAccessKey, DisableLinkedKey, EndGrant, RestoreBlocks, UpdatePeerBlocks,
 };
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit};
 use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys};
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Creator};
 use kms_domain::model::identity::{Block, IdentityId};
@@ -16,6 +17,7 @@ use kms_domain::model::multi_region::SharedDisable;
 use kms_domain::model::multi_region::{IdentityRecord, IdentityShipment};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::rows::Answer;
+use kms_domain::model::setting::{Setting, Value};
 use kms_domain::vocabulary::{AccessKeyId, GrantId, GrantOperation, IamId, IamKind, Incarnation};
 use kms_domain::{Command, Guard, Proposal, Reply, Row};
 
@@ -42,6 +44,34 @@ fn user() -> IamResource {
         boundary: Some(id(IamKind::Policy)),
         groups: BTreeSet::from([id(IamKind::Group)]),
         ..resource(IamKind::User)
+    }
+}
+
+fn disputed_user() -> IamResource {
+    let edit = Edit {
+        author: incarnation(),
+        revision: 9,
+    };
+    let history = History {
+        base: 3,
+        known: vec![edit],
+        last_edits: vec![LastEdit {
+            setting: 7,
+            edit,
+            moves_alias: true,
+        }],
+        dropped: vec![edit],
+        disputes: vec![Dispute {
+            setting: Setting::InlinePolicy("deny".into()),
+            value: Some(Value::Policy("{}".into())),
+            region: other_region(),
+            edit,
+            kind: DisputeKind::Enforced,
+        }],
+    };
+    IamResource {
+        history: Some(history.shared()),
+        ..user()
     }
 }
 
@@ -279,6 +309,7 @@ pub(super) fn iam_rows() -> Vec<(&'static str, Row)> {
             "iam-group",
             Row::IamResource(Arc::new(resource(IamKind::Group).ended())),
         ),
+        ("iam-user-disputed", Row::IamResource(Arc::new(disputed_user()))),
         ("iam-role", Row::IamResource(Arc::new(role()))),
         ("iam-policy", Row::IamResource(Arc::new(policy()))),
         ("grant", Row::Grant(Arc::new(grant()))),
