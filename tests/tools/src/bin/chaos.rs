@@ -29,7 +29,7 @@ const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 struct Arguments {
-    /// Inject about 500 faults, which takes more than an hour instead of a minute or two.
+    /// Inject about 500 faults, which takes more than an hour instead of several minutes.
     #[arg(long)]
     long: bool,
     /// Inject only this quarter of the long run's faults, from 1 to 4.
