@@ -30,12 +30,13 @@ const ENTRY_CALLER: &str = "multi_region/keys/follow";
 /// The only function of recovery that it uses.
 const ENTRY_POINT: &str = "recovery::entry::on_record_followed";
 
-/// The other folders that may use recovery. They route its messages or handle its commands.
+/// The other modules that may use recovery. They route its messages, handle its commands or remove its old rows.
 const RECOVERY_USERS: &[&str] = &[
     "messages",
     "commands/messages",
     "commands/recovery",
     "commands/council",
+    "commands/regions/pulse",
     "rule_tables",
 ];
 
