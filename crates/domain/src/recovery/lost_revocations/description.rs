@@ -2,6 +2,7 @@
 
 use super::iam;
 use crate::State;
+use crate::model::identity::IdentityId;
 use crate::model::lost_revocations::Revocation;
 
 impl Revocation {
@@ -29,7 +30,13 @@ impl Revocation {
             Self::DeletedAccessKey(id) => format!("Delete access key {id}"),
             Self::IamSetting(lost) => iam::describe(state, lost),
             Self::IamResource(id) => format!("Delete {}", iam::name_of(state, id)),
-            Self::Block(block) => format!("Block {} (reason: {:?})", block.of, block.reason),
+            Self::Block(block) => {
+                let name = match block.of {
+                    IdentityId::IamResource(id) => iam::name_of(state, &id),
+                    other => other.to_string(),
+                };
+                format!("Block {name} (reason: {:?})", block.reason)
+            }
             Self::Offer(lost) => {
                 let key = lost.offer.key_id;
                 let store = &lost.store;
