@@ -87,9 +87,24 @@ struct Failover {
     waiting: Option<WaitingOrphans>,
     key_scan: Option<Scan>,
     identity_scan: Option<Scan>,
+    /// Since when this task has seen no lost region.
+    complete_since: Option<Instant>,
 }
 
 impl Failover {
+    /// Returns the time between scans. A region reports its identities after it has returned, and stays fenced
+    /// until they are taken over. The scans therefore slow down gradually, and never stop.
+    fn scan_interval(&mut self, state: &State) -> Duration {
+        if state.losses().any(|loss| loss.is_lost) {
+            self.complete_since = None;
+        }
+
+        let complete_for = self.complete_since.get_or_insert_with(Instant::now).elapsed();
+        (complete_for / 4)
+            .max(SCAN_INTERVAL)
+            .min(idle_scan_interval(state))
+    }
+
     /// Returns the orphans to claim now: none while this region waits for the regions before it.
     fn select_orphans(&mut self, shared: &Shared, state: &State) -> BTreeSet<KeyName> {
         if !is_next(shared, state) {
@@ -160,19 +175,9 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         lift_fence(&shared, &state).await;
         record_returns(&shared, &state).await;
 
-        let interval = scan_interval(&state);
+        let interval = failover.scan_interval(&state);
         failover.settle_keys(&shared, &state, interval).await;
         failover.inherit_identities(&shared, &state, interval).await;
-    }
-}
-
-/// Returns the time between scans. They never stop, because a region that has returned can report identities
-/// late.
-fn scan_interval(state: &State) -> Duration {
-    if state.losses().any(|loss| loss.is_lost) {
-        SCAN_INTERVAL
-    } else {
-        idle_scan_interval(state)
     }
 }
 
