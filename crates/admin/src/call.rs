@@ -4,6 +4,7 @@ use crate::AdminParts;
 use kms_authz::{Action, Authorized};
 use kms_domain::{Command, State};
 use kms_platform::errors::OperationError;
+use kms_platform::identity::Role;
 use kms_raft::View;
 use kms_service::authorization::Authorizer;
 use kms_service::change::{
@@ -35,6 +36,7 @@ pub(crate) struct AdminCall {
     parts: Arc<AdminParts>,
     pub(crate) service: Arc<Service>,
     pub(crate) call: Arc<Call<OperatorCall>>,
+    pub(crate) role: Role,
 }
 
 impl AdminCall {
@@ -44,9 +46,15 @@ impl AdminCall {
         parts: Arc<AdminParts>,
         service: Arc<Service>,
         call: Arc<Call<OperatorCall>>,
+        role: Role,
     ) -> Result<Self, OperationError> {
         Authorizer::new(&call, &parts.raft.view().state).region()?;
-        Ok(Self { parts, service, call })
+        Ok(Self {
+            parts,
+            service,
+            call,
+            role,
+        })
     }
 
     /// Returns the operator's name from the client certificate.

@@ -68,12 +68,13 @@ impl Dispatch {
             .and_then(|refusal| refusal.request_code.clone());
 
         let shared = Arc::clone(&service);
+        let role = operator.identity.role;
         let execute = move |call, mut request: Box<dyn AdminRequest>| async move {
             if let Err(refusal) = checked {
                 request.zeroize_secrets();
                 return Err(refusal.error);
             }
-            let node = AdminCall::begin(parts, shared, call)?;
+            let node = AdminCall::begin(parts, shared, call, role)?;
             request.execute(node).await
         };
         let result = match call {

@@ -2,7 +2,7 @@
 
 pub(crate) mod abandon_replicas;
 pub(crate) mod break_glass;
-mod disputes;
+pub(crate) mod disputes;
 pub(crate) mod exclude_replicas;
 pub(crate) mod failback;
 pub(crate) mod failover;

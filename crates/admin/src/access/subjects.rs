@@ -7,7 +7,7 @@
 use super::Subject;
 use crate::identities::parse_field;
 use crate::proxy_stores::key_id_in;
-use crate::recovery::lost_revocations;
+use crate::recovery::{disputes, lost_revocations};
 use kms_domain::State;
 use kms_proto::admin::v1;
 use kms_text::count;
@@ -117,15 +117,22 @@ pub(super) fn reset_key_policy(request: &v1::ResetKeyPolicyRequest, _: &State) -
 }
 
 /// Either choice can give access, because a call no longer needs to be allowed with both values.
-pub(super) fn settle_disputes(request: &v1::SettleDisputesRequest, _: &State) -> Subject {
+pub(super) fn settle_disputes(request: &v1::SettleDisputesRequest, state: &State) -> Subject {
     let v1::SettleDisputesRequest { arn, setting, adopt } = request;
     let choice = if *adopt { "adopting" } else { "discarding" };
     let settings = match setting {
         Some(setting) => format!("the disputed setting {setting:?}"),
         None => "all disputed settings".to_owned(),
     };
+
+    // Policies are too long to quote. Their digest makes the approval invalid for any other values.
+    let selected = disputes::selected_by(state, request)?;
+    let digest = Sha256::digest(format!("{selected:?}"));
     always(format!(
-        "Settle {settings} of {arn:?} by {choice} what the returning region had."
+        "Settle {settings} of {arn:?} by {choice} what the returning region had. This concerns {}, whose values \
+         `kmsctl disaster review` shows (digest {}).",
+        count(selected.len(), "dispute"),
+        hex_pairs(&digest[..16])
     ))
 }
 

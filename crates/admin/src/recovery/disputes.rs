@@ -14,6 +14,7 @@ use kms_domain::model::setting::{Setting, Settings, Value};
 use kms_domain::vocabulary::{AccountId, IamId, Malformed, RegionName, Timestamp};
 use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
+use kms_platform::identity::Role;
 use kms_proto::admin::v1;
 use kms_service::change::AuthorizedChange;
 use prost::Message;
@@ -42,7 +43,7 @@ impl AdminCall {
             let mut bytes = 0;
             let mut next_marker = page.next_marker;
             for (index, record) in page.entries.iter().enumerate() {
-                let described = describe_disputes(state, *record);
+                let described = describe_disputes(state, *record, self.role);
                 bytes += described.iter().map(Message::encoded_len).sum::<usize>();
                 disputes.extend(described);
 
@@ -181,14 +182,35 @@ impl Resource {
     }
 }
 
-fn describe_disputes(state: &State, record: RecordId) -> Vec<v1::Dispute> {
+/// The disputes that `request` would settle.
+pub(crate) fn selected_by(
+    state: &State,
+    request: &v1::SettleDisputesRequest,
+) -> Result<Vec<v1::Dispute>, OperationError> {
+    let Some(record) = find_record(state, &request.arn) else {
+        return Ok(Vec::new());
+    };
+
+    let mut disputes = describe_disputes(state, record, Role::Operator);
+    if let Some(text) = &request.setting {
+        let setting: Setting = parse_field("setting", text)?;
+        disputes.retain(|dispute| dispute.setting == setting.to_string());
+    }
+    Ok(disputes)
+}
+
+/// Describes the disputes of one resource. A viewer sees no values, because they include policies and tags.
+fn describe_disputes(state: &State, record: RecordId, reader: Role) -> Vec<v1::Dispute> {
     let Some(resource) = Resource::of(state, record) else {
         return Vec::new();
     };
 
     let mut described = Vec::new();
     for dispute in state.disputes_of(record) {
-        let describe = |value: &Value| describe_value(state, resource.account, &dispute.setting, value);
+        let describe = |value: &Value| match reader {
+            Role::Viewer => "(shown only to auditors and operators)".to_owned(),
+            _ => describe_value(state, resource.account, &dispute.setting, value),
+        };
         described.push(v1::Dispute {
             arn: resource.arn.clone(),
             setting: dispute.setting.to_string(),

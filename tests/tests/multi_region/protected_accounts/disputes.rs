@@ -4,6 +4,7 @@ use super::{OWNER, Route, STAND_IN, Sites, encrypt, on};
 use kms_harness::calls::{iam, reported};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::failover::{LOST, SUCCESSOR, disaster};
+use kms_harness::operators::Person;
 use serde_json::json;
 
 /// Gives a key a policy that allows everything except `action`.
@@ -53,7 +54,7 @@ pub(super) async fn settle_at_successor(sites: &Sites, adopted: &str, repeated: 
         .expect(OWNER, "Encrypt", encrypt(adopted), "explicit deny")
         .await?;
 
-    deny(sites, STAND_IN, repeated, "kms:DescribeKey").await?;
+    deny(sites, OWNER, repeated, "kms:DescribeKey").await?;
     sites
         .expect(OWNER, "Encrypt", encrypt(repeated), "CiphertextBlob")
         .await
@@ -67,6 +68,10 @@ pub(super) async fn discard_after_failback(sites: &Sites, key: &str) -> anyhow::
     assert_eq!(dispute["Arn"], key, "{review}");
     assert_eq!(dispute["ManagingRegion"], LOST, "{review}");
     assert!(dispute["ReturnedValue"].to_string().contains("Late"), "{review}");
+
+    let viewer = Person::new(&sites.cluster, "viewer", "viewer")?;
+    let shown = viewer.run(&format!("-c {LOST} disaster review"))?;
+    assert!(shown.contains(key) && !shown.contains("Late"), "{shown}");
 
     let settled = disaster(&sites.cluster, LOST, &["discard", "--all-disputes"])?;
     assert_eq!(settled, json!({"Settled": [key], "Disputes": []}));
