@@ -1,11 +1,13 @@
 //! `kmsctl council refound`: re-forms the council after all regions were restored from backups.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
 use kms_proto::admin::v1::{RefoundCouncilRequest, RefoundCouncilResponse};
 
 use crate::commands::recovery::council::approval_instructions;
+use crate::commands::recovery::lost_revocations;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
@@ -60,6 +62,7 @@ impl Refound {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
         if !changes_nothing {
+            self.show_lost_revocations(session).await;
             confirm(DATA_LOSS_WARNING, self.yes)?;
         }
         let request = RefoundCouncilRequest {
@@ -76,6 +79,19 @@ impl Refound {
             let regions = output::list(pages::rows(&value, "Regions"), REGIONS);
             format!("{regions}\n\n{}", self.next_steps(&response))
         })
+    }
+
+    /// Shows what each region's restore has undone, because the command lifts all their fences.
+    async fn show_lost_revocations(&self, session: &Session) {
+        let contexts = session.config().contexts.values();
+        let regions: BTreeSet<&String> = contexts.filter_map(|context| context.region.as_ref()).collect();
+        for region in regions
+            .into_iter()
+            .filter(|region| !self.without.contains(region))
+        {
+            output::print_stderr(&format!("Checking {region} for lost revocations."));
+            lost_revocations::show(lost_revocations::connect_to(session, region)).await;
+        }
     }
 
     /// Describes the outcome and the operator's next step.
