@@ -1,6 +1,6 @@
 //! Problems that follow a failover or a restore: split brain, fences, orphaned keys and rolled-back changes.
 
-use kms_proto::admin::v1::NodeHealth;
+use kms_proto::admin::v1::{NodeHealth, RegionStatusResponse};
 use kms_text::{count, plural};
 
 use crate::text::list;
@@ -19,6 +19,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         keys_without_primary(topology, region),
         settings_disputed(topology, region),
         rolled_back_changes(topology, region),
+        outdated_site(topology, region),
     ];
     problems.into_iter().flatten().collect()
 }
@@ -136,8 +137,8 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     )
 }
 
-/// The feature level from which a fenced region accepts revocations of identities.
-const FENCED_REVOCATIONS_LEVEL: u32 = 14;
+/// The feature level from which failovers keep every revocation, and a fenced region accepts those of identities.
+const KEPT_REVOCATIONS_LEVEL: u32 = 14;
 
 fn lost_revocations(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let items = positive_count(region, |health| Some(health.lost_revocations))?;
@@ -167,7 +168,7 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
 
     let level = region.best_node().map_or(0, |node| node.feature_level);
     let is_restored = !matches!(cause, Some("ROLLED_BACK" | "DISMISSED"));
-    let identities = if level >= FENCED_REVOCATIONS_LEVEL && is_restored {
+    let identities = if level >= KEPT_REVOCATIONS_LEVEL && is_restored {
         " In accounts whose home it was, you can also delete access keys and remove permissions."
     } else {
         ""
@@ -346,6 +347,29 @@ fn settings_disputed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
             [topology.command(region, &["disaster", "review"])],
         );
     Some(problem)
+}
+
+/// A site that is too old to report its revocations, beside one whose release promises to keep them.
+fn outdated_site(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let is_old = |node: &&RegionStatusResponse| node.newest_feature_level < KEPT_REVOCATIONS_LEVEL;
+    let is_upgraded = |other: &Region<'_>| {
+        other.cluster == region.cluster
+            && other
+                .best_node()
+                .is_some_and(|node| node.feature_level >= KEPT_REVOCATIONS_LEVEL)
+    };
+
+    let level = region.best_node()?.feature_level;
+    let is_outdated = level < KEPT_REVOCATIONS_LEVEL && region.nodes.iter().all(is_old);
+    if !is_outdated || topology.is_witness(region) || !topology.regions.iter().any(is_upgraded) {
+        return None;
+    }
+
+    let summary = format!("{} runs an older release than the other regions.", region.name);
+    let problem = Problem::warning(ProblemKind::VersionSkew, region, summary)
+        .effect("A failover from or to it can undo revocations that have not been replicated.")
+        .advice("Upgrade its nodes, one at a time.");
+    Some(problem.show_nodes(topology, region))
 }
 
 fn rolled_back_changes(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {

@@ -62,3 +62,16 @@ fn first_release_is_named_without_a_commit_at_level_1() {
     ]);
     assert_eq!(region["Builds"], expected);
 }
+
+#[test]
+fn site_that_cannot_keep_revocations_is_named_beside_an_upgraded_one() {
+    let mut world = World::healthy();
+    for region in [US, EU, super::AP] {
+        for node in world.nodes(region) {
+            node.feature_level = if region == US { 13 } else { 14 };
+            node.newest_feature_level = node.feature_level;
+        }
+    }
+
+    world.expect(&[(Kind::VersionSkew, crate::Severity::Warning, US)]);
+}
