@@ -12,5 +12,6 @@ mod markdown;
 mod metrics;
 mod named_commands;
 mod operations;
+mod problems;
 mod skips;
 mod versions;
