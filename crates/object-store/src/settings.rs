@@ -30,6 +30,10 @@ pub struct Settings {
     /// servers reject the header. A request's signature covers its body in either case.
     #[serde(default = "Settings::send_checksums")]
     pub send_checksums: bool,
+    /// The value of `x-amz-server-side-encryption` in uploads, for a bucket whose policy requires it.
+    pub server_side_encryption: Option<String>,
+    /// The KMS key with which the server encrypts uploads. By default the server chooses it.
+    pub sse_kms_key_id: Option<String>,
     /// The time limit of one request, in seconds.
     #[serde(default = "Settings::timeout_s")]
     pub timeout_s: u64,
@@ -115,7 +119,28 @@ impl Settings {
                 "must be true, because the endpoint is an IP address",
             );
         }
-        None
+        self.encryption_problem()
+    }
+
+    fn encryption_problem(&self) -> Option<(&'static str, String)> {
+        let uses_kms = match self.server_side_encryption.as_deref() {
+            None | Some("AES256") => false,
+            Some("aws:kms" | "aws:kms:dsse") => true,
+            Some(_) => {
+                let problem = "must be AES256, aws:kms or aws:kms:dsse";
+                return Some(("object_store.server_side_encryption", problem.to_owned()));
+            }
+        };
+
+        let key = self.sse_kms_key_id.as_ref()?;
+        let problem = if !uses_kms {
+            "has no effect unless object_store.server_side_encryption is aws:kms or aws:kms:dsse"
+        } else if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+            "must be the id or the ARN of a key"
+        } else {
+            return None;
+        };
+        Some(("object_store.sse_kms_key_id", problem.to_owned()))
     }
 
     /// Reads the credentials and the CAs as a request would, without contacting the server.

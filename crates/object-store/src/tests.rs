@@ -89,6 +89,12 @@ fn invalid_settings_are_rejected_by_name() {
         ("endpoint = 'http://127.0.0.1'\nca = 'ca.pem'", "ca"),
         ("endpoint = 'https://127.0.0.1'\npath_style = false", "path_style"),
         ("timeout_s = 0", "timeout_s"),
+        ("server_side_encryption = 'sse-c'", "server_side_encryption"),
+        ("sse_kms_key_id = 'k'", "sse_kms_key_id"),
+        (
+            "server_side_encryption = 'aws:kms'\nsse_kms_key_id = 'a b'",
+            "sse_kms_key_id",
+        ),
     ] {
         let (found, problem) = settings(extra).problem().unwrap();
         assert_eq!(found, format!("object_store.{setting}"), "{extra}");

@@ -36,6 +36,10 @@ fn setup_writes_the_manuals_settings_and_kmsd_rejects_mistakes() -> anyhow::Resu
     for (mistake, message) in [
         (settings.replace("https://", "http://"), "object_store.endpoint"),
         (
+            settings.replace("AES256", "aes"),
+            "object_store.server_side_encryption",
+        ),
+        (
             settings[settings.find("[backup]").unwrap()..].to_owned(),
             "needs an [object_store] section",
         ),
@@ -59,6 +63,7 @@ fn setup_writes_the_manuals_settings_and_kmsd_rejects_mistakes() -> anyhow::Resu
     };
     assert_eq!(check(&text)?, "");
     assert!(text.contains("archive = \"s3://concord/audit\""), "{text}");
+    assert!(text.contains("server_side_encryption = \"AES256\""), "{text}");
     let url = "url = \"s3://concord/backups\"";
     for (mistake, message) in [
         ("", "backup.folder: is required"),

@@ -7,7 +7,7 @@ use aws_credential_types::Credentials;
 use http::Uri;
 use http::header::{HeaderMap, HeaderValue, IF_NONE_MATCH};
 use kms_client::{Authorities, Endpoint, read_aws_credentials};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::{ClientOptions, RetryConfig, StaticCredentialProvider};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -92,6 +92,17 @@ impl Clients {
             .with_http_connector(Transport::new(files.endpoint(&url)?, settings.timeout()));
         if settings.send_checksums {
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+
+        // The library does not export the type that names these options.
+        for (option, value) in [
+            ("aws_server_side_encryption", &settings.server_side_encryption),
+            ("aws_sse_kms_key_id", &settings.sse_kms_key_id),
+        ] {
+            if let Some(value) = value {
+                let option = option.parse::<AmazonS3ConfigKey>().map_err(Error::invalid)?;
+                builder = builder.with_config(option, value);
+            }
         }
         builder.build().map_err(Error::invalid)
     }

@@ -242,6 +242,28 @@ async fn rejected_checksum_names_the_setting_that_omits_it() {
     );
 }
 
+/// Amazon S3 rejects these headers in reads and in the parts of an upload.
+#[tokio::test]
+async fn encryption_headers_are_sent_only_when_an_object_is_started() {
+    let settings = "server_side_encryption = 'aws:kms'\nsse_kms_key_id = 'alias/backups'";
+    let responses = [vec![response(200, "")], until_completion(), vec![completed()]].concat();
+    let server = Server::start_with(settings, responses).await;
+    server.store.create("a", "new".into()).await.unwrap();
+    upload_two_parts(&server).await.unwrap();
+
+    for header in [
+        "x-amz-server-side-encryption: aws:kms",
+        "x-amz-server-side-encryption-aws-kms-key-id: alias/backups",
+    ] {
+        let sent: Vec<bool> = server
+            .requests()
+            .iter()
+            .map(|head| head.contains(header))
+            .collect();
+        assert_eq!(sent, [true, false, true, false, false, false], "{header}");
+    }
+}
+
 async fn upload_two_parts(server: &Server) -> crate::Result<()> {
     let mut upload = server.store.upload("large");
     upload.write(&vec![b'x'; BUCKET_PART_BYTES + 1]).await?;
