@@ -66,6 +66,7 @@ impl Bucket {
     async fn check_absent(&self, name: &str) -> Result<()> {
         match self.read(name, 0..1).await {
             Ok(_) => Err(Error::already_exists()),
+            Err(error) if error.kind() == ErrorKind::Cold => Err(Error::already_exists()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         }

@@ -20,6 +20,8 @@ pub enum ErrorKind {
     AlreadyExists,
     /// The object or the response exceeds the caller's limit.
     TooLarge,
+    /// The object exists, but is in a storage class from which it must be retrieved before it can be read.
+    Cold,
     /// The credentials were rejected, or lack a permission.
     Denied,
     /// The server or the mount did not respond, or is temporarily unable to serve.
@@ -62,6 +64,17 @@ impl Error {
             status: Some(status),
             message: format!("the server responded with {reason}{separator}{advice}"),
         }
+    }
+
+    /// Returns an error of the kind [`ErrorKind::Cold`], with a caller's own advice.
+    pub fn cold(message: String) -> Self {
+        Self::new(ErrorKind::Cold, message)
+    }
+
+    /// Whether a write may have failed because the object exists. A bucket whose objects can never be
+    /// replaced may deny the write before it evaluates `If-None-Match`.
+    pub(crate) const fn may_be_conflict(&self) -> bool {
+        matches!(self.kind, ErrorKind::AlreadyExists | ErrorKind::Denied) || matches!(self.status, Some(409))
     }
 
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
@@ -143,6 +156,7 @@ fn usual_status(code: &str) -> Option<u16> {
 fn classify(status: u16, code: &str, body: &str) -> (ErrorKind, &'static str) {
     match (status, code) {
         (_, "NoSuchKey") => (ErrorKind::NotFound, ""),
+        (_, "InvalidObjectState") => (ErrorKind::Cold, "retrieve the object from cold storage"),
         (_, "NoSuchBucket") => (ErrorKind::Other, "create the bucket, or correct its name"),
         (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken" | "ExpiredToken") => (
             ErrorKind::Denied,

@@ -155,16 +155,18 @@ impl Store {
     /// repeat.
     ///
     /// # Errors
-    /// Fails with [`ErrorKind::AlreadyExists`] if the object exists with other bytes.
+    /// Fails with [`ErrorKind::AlreadyExists`] if the object exists with other bytes, or is in cold storage.
     pub async fn create(&self, name: &str, bytes: Bytes) -> Result<()> {
         let written = match self.write(name, bytes.clone(), Mode::Create).await {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                match self.get(name, bytes.len() as u64).await {
-                    Ok(existing) if existing == bytes => Ok(()),
-                    Err(error) if error.kind() != ErrorKind::TooLarge => return Err(error),
-                    _ => Err(Error::already_exists()),
+            Err(refusal) if refusal.may_be_conflict() => match self.get(name, bytes.len() as u64).await {
+                Ok(existing) if existing == bytes => Ok(()),
+                Ok(_) => Err(Error::already_exists()),
+                Err(error) if matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Cold) => {
+                    Err(Error::already_exists())
                 }
-            }
+                Err(error) if refusal.kind() == ErrorKind::AlreadyExists => return Err(error),
+                Err(_) => Err(refusal),
+            },
             written => written,
         };
         written.map_err(self.failed("write", name))

@@ -72,7 +72,7 @@ impl Bucket {
         };
         let error = match completed {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Error::already_exists(),
-            Err(error) if error.status() == Some(NOT_FOUND) => error,
+            Err(error) if error.status() == Some(NOT_FOUND) || error.may_be_conflict() => error,
             completed => return completed,
         };
         // A retry gets these errors too if the first attempt succeeded, but its response was lost.

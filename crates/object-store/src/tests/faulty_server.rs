@@ -379,3 +379,20 @@ async fn listing_omits_names_that_the_library_rejects() {
     assert!(objects.iter().map(|entry| &entry.name).eq(["a", "g"]));
     assert_eq!(server.store.folders("").await.unwrap(), ["a", "g"]);
 }
+
+#[tokio::test]
+async fn denied_write_succeeds_only_if_the_object_has_its_bytes() {
+    for (existing, expected) in [
+        (response(200, "new"), Ok(())),
+        (response(200, "old"), Err(ErrorKind::AlreadyExists)),
+        (
+            error(403, "InvalidObjectState", ""),
+            Err(ErrorKind::AlreadyExists),
+        ),
+        (error(404, "NoSuchKey", ""), Err(ErrorKind::Denied)),
+    ] {
+        let server = Server::start(60, vec![error(403, "AccessDenied", ""), existing]).await;
+        let created = server.store.create("a", "new".into()).await;
+        assert_eq!(created.map_err(|error| error.kind()), expected);
+    }
+}

@@ -97,7 +97,7 @@ impl Backups {
         let region = self.current_region().await?;
         self.store.ensure_folder().await?;
         let marker = self.store.marker().await?;
-        let catalog = self.store.catalog().await?;
+        let catalog = self.store.routine_catalog().await?;
         let files = self.own_files(&region, &catalog).await?;
         let unknown = match Box::pin(self.check_ownership(&region, marker, &catalog)).await {
             // Backups in a store that covers nothing are better than none, if new keys do not wait anyway.

@@ -79,7 +79,7 @@ async fn inspect(backups: &Backups) -> Result<Option<usize>, StoreError> {
 
     let store = &backups.store;
     let histories = store
-        .other_histories(&store.catalog().await?, &*backups.current_region().await?)
+        .other_histories(&store.routine_catalog().await?, &*backups.current_region().await?)
         .await?;
     let other = histories
         .iter()

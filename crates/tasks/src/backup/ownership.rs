@@ -95,7 +95,7 @@ impl Backups {
         } else if self.holds_covered_chain(region, catalog).await? {
             settled.retain(|history| history.relation != Relation::Other);
         } else {
-            return Err(self.unknown_store(region));
+            self.check_cold_store(region, &unsettled).await?;
         }
         if !self.creator.is_writer() {
             return Ok(());
@@ -135,7 +135,7 @@ impl Backups {
             return Err(self.other_owner(format!("incarnation {}", foreign.owner)));
         }
         tracing::warn!(copy = %foreign.owner, "a copy of this region has claimed its backup store; taking it back");
-        self.mark(region, store, true).await
+        self.mark(region, store, true).await.map(drop)
     }
 
     /// A new region needs a store without other histories. A restored region may also supersede those that ended
@@ -185,6 +185,24 @@ impl Backups {
         }
     }
 
+    /// Recognizes the region's store by the names of its files, if the marker and the chain are in cold storage.
+    /// Nothing then shows who wrote last, so every other history must be settled.
+    async fn check_cold_store(&self, region: &Region, unsettled: &[History]) -> Result<(), StoreError> {
+        if !self.store.is_marker_cold().await? {
+            return Err(self.unknown_store(region));
+        }
+        if let Some(other) = unsettled.first() {
+            return Err(self.other_owner(other));
+        }
+
+        let before = region.covered_index.saturating_sub(1);
+        let chain = self.store.chain_after(region.incarnation, before).await?;
+        if chain.files.is_empty() {
+            return Err(self.unknown_store(region));
+        }
+        Ok(())
+    }
+
     async fn losses(&self, histories: Vec<History>) -> Result<Vec<Loss>, StoreError> {
         let store = BackupStore::open(&self.config)?;
         let keyring = Arc::clone(&self.creator.keyring);
@@ -226,9 +244,10 @@ impl Backups {
     /// # Errors
     /// Fails if the store cannot be written, or if a node that responds uses another store.
     pub async fn claim(&self, adoption: &Adoption) -> Result<(), StoreError> {
-        self.mark(&*self.current_region().await?, &adoption.command.store, true)
+        let name = self
+            .mark(&*self.current_region().await?, &adoption.command.store, true)
             .await?;
-        let shared = self.require_on_all_nodes(&self.store.marker_name()).await;
+        let shared = self.require_on_all_nodes(&name).await;
         if let (Err(_), Some(previous)) = (&shared, adoption.previous_marker) {
             self.store.put_marker(previous).await?;
         }
@@ -247,7 +266,8 @@ impl Backups {
         }
     }
 
-    async fn mark(&self, region: &Region, store: &AdoptedStore, is_firm: bool) -> Result<(), StoreError> {
+    /// Returns the name of the marker's object.
+    async fn mark(&self, region: &Region, store: &AdoptedStore, is_firm: bool) -> Result<String, StoreError> {
         self.store
             .put_marker(Marker {
                 id: store.id,

@@ -7,6 +7,7 @@ use kms_crypto::wrap::RootKey;
 use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_domain::model::rows::Region;
 use kms_keyring::seal::manager::refusal;
+use kms_object_store::ErrorKind;
 use kms_platform::config::Config;
 use kms_platform::errors::blocking;
 use kms_seal::{Provider, Seal, SealChange, Seals};
@@ -56,7 +57,11 @@ impl Backups {
 
         for change in pending {
             let name = format!("{}/{change}", self.store.seals_folder());
-            self.store.store.create(&name, Bytes::from_static(b"\n")).await?;
+            match self.store.store.create(&name, Bytes::from_static(b"\n")).await {
+                // The name is the whole record, so an object in cold storage will do.
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                created => created?,
+            }
 
             let seals = self.creator.seals.clone();
             blocking(move || seals.forget_change(&change))
@@ -128,12 +133,14 @@ async fn check_store_was_used(store: &BackupStore, region: Option<&Region>) -> R
         return Ok(());
     };
 
-    let was_used = match store.marker().await? {
-        None => false,
-        Some(marker) if marker.id == adopted.id => true,
-        // An earlier restore has given the store a new id.
-        Some(_) => store.catalog().await?.of(*incarnation).next().is_some(),
-    };
+    let marker = store.marker().await?;
+    if marker.is_some_and(|marker| marker.id == adopted.id) {
+        return Ok(());
+    }
+
+    // A later adoption has given the store a new id, or its id cannot be read.
+    let has_marker = marker.is_some() || store.is_marker_cold().await?;
+    let was_used = has_marker && store.catalog().await?.of(*incarnation).next().is_some();
     if !was_used {
         return Err(StoreError::Other(format!(
             "{} may not be the store that the region used",

@@ -107,6 +107,10 @@ pub struct BackupStore {
     creates_folder: bool,
     /// The headers in the last catalog, by the time and the size of their backups.
     heads: Mutex<BTreeMap<(Timestamp, u64), Arc<Head>>>,
+    /// The errors of the backups that were found in cold storage, by their time.
+    cold: Mutex<BTreeMap<Timestamp, String>>,
+    /// The number of the newest marker, as last read.
+    marker_number: Mutex<Option<u64>>,
     /// Receives lines about the progress of a replay.
     pub(super) report: fn(&str),
 }
@@ -125,6 +129,8 @@ impl BackupStore {
             prefix: format!("{}-{}-", config.cluster, config.region),
             creates_folder: backup.creates_folder(),
             heads: Mutex::default(),
+            cold: Mutex::default(),
+            marker_number: Mutex::default(),
             report: |_| {},
         })
     }
@@ -196,15 +202,24 @@ impl BackupStore {
 
     /// Reads up to `length` bytes of a file that must exist.
     pub(super) async fn read_start(&self, name: &str, length: u64) -> Result<Bytes, StoreError> {
-        let read = || self.store.get_range(name, 0..length);
-        if let Ok(bytes) = read().await {
-            return Ok(bytes);
+        let read = self.try_read_start(name, length).await?;
+        read.map_err(|error| StoreError::Damaged(error.to_string()))
+    }
+
+    /// Like [`Self::read_start`]. The outer error concerns the store, and the inner one only this file.
+    async fn try_read_start(
+        &self,
+        name: &str,
+        length: u64,
+    ) -> Result<kms_object_store::Result<Bytes>, StoreError> {
+        match self.store.get_range(name, 0..length).await {
+            Err(error) if error.kind() != ErrorKind::Cold => {}
+            read => return Ok(read),
         }
+
         // A server that has lost one object may respond as if it were unavailable, so another object decides.
         self.marker().await?;
-        read()
-            .await
-            .map_err(|error| StoreError::Damaged(error.to_string()))
+        Ok(self.store.get_range(name, 0..length).await)
     }
 
     /// Writes the backup of `time`. It gets its name only when it is complete and durable.

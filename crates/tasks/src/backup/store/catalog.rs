@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use kms_backup::{Damage, Head, Reader};
 use kms_domain::vocabulary::Incarnation;
-use kms_object_store::Location;
+use kms_object_store::{ErrorKind, Location};
 use std::sync::Arc;
 
 /// The size limit of a backup's header, most of which is its seals.
@@ -95,6 +95,12 @@ impl BackupStore {
     /// # Errors
     /// Fails if the folder or the bucket cannot be listed.
     pub async fn catalog(&self) -> Result<Catalog, StoreError> {
+        lock(&self.cold).clear();
+        self.routine_catalog().await
+    }
+
+    /// Like [`Self::catalog`], but does not try again to read the backups that were in cold storage.
+    pub(crate) async fn routine_catalog(&self) -> Result<Catalog, StoreError> {
         let reads = stream::iter(self.list().await?).map(|file| async move {
             let known = lock(&self.heads).get(&(file.time, file.bytes)).cloned();
             match known {
@@ -119,10 +125,23 @@ impl BackupStore {
     }
 
     async fn head(&self, time: Timestamp) -> Result<Head, StoreError> {
+        if let Some(reason) = lock(&self.cold).get(&time) {
+            return Err(StoreError::Damaged(reason.clone()));
+        }
+
         let name = self.name(time);
         let mut length = SHORT_HEAD_BYTES;
         loop {
-            let start = self.read_start(&name, length).await?;
+            let start = match self.try_read_start(&name, length).await? {
+                Ok(start) => start,
+                Err(error) => {
+                    if error.kind() == ErrorKind::Cold {
+                        lock(&self.cold).insert(time, error.to_string());
+                    }
+                    return Err(StoreError::Damaged(error.to_string()));
+                }
+            };
+
             match Reader::open(&start[..]) {
                 Ok(reader) => return Ok(reader.head().clone()),
                 Err(Damage::Cut { .. }) if length < HEAD_BYTES_MAX => length = HEAD_BYTES_MAX,

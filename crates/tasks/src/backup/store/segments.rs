@@ -188,6 +188,7 @@ impl BackupStore {
             .await
         {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) if error.kind() == ErrorKind::Cold => Ok(true),
             found => Ok(found.map(|_| true)?),
         }
     }

@@ -23,6 +23,8 @@ fn backups(folder: &Path, region: &str) -> BackupStore {
         prefix: format!("concord-{region}-"),
         creates_folder: true,
         heads: Mutex::default(),
+        cold: Mutex::default(),
+        marker_number: Mutex::default(),
         report: |_| {},
     }
 }
@@ -317,4 +319,37 @@ async fn log_index_decides_which_backup_of_a_history_is_the_newest() {
     let newest = write_as(&backups, INCARNATION, 2, 60).await;
     write_as(&backups, INCARNATION, 3, 45).await;
     assert_eq!(backups.newest_to_restore(at(9), None).await.unwrap(), newest);
+}
+
+/// The store once refused replacements, and a lifecycle rule has deleted its first markers since.
+#[tokio::test]
+async fn highest_marker_counts_and_the_unnumbered_one_follows_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let log = folder.path().join("concord-eu-log");
+    let writer = backups(folder.path(), "eu");
+    let reader = backups(folder.path(), "eu");
+    let marker = |owner| Marker {
+        id: [7; 16],
+        owner,
+        is_firm: true,
+    };
+    for owner in [FOREIGN, ANCESTOR] {
+        assert_eq!(
+            writer.put_marker(marker(owner)).await.unwrap(),
+            "concord-eu-log/owner"
+        );
+    }
+
+    fs::rename(log.join("owner"), log.join("owner-9")).unwrap();
+    assert_eq!(reader.marker().await.unwrap(), Some(marker(ANCESTOR)));
+
+    for _ in 0..2 {
+        let name = writer.put_marker(marker(INCARNATION)).await.unwrap();
+        assert_eq!(name, "concord-eu-log/owner-10");
+    }
+    assert_eq!(reader.marker().await.unwrap(), Some(marker(INCARNATION)));
+    assert_eq!(
+        fs::read(log.join("owner")).unwrap(),
+        fs::read(log.join("owner-10")).unwrap()
+    );
 }
