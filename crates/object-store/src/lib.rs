@@ -15,6 +15,7 @@ mod bucket;
 mod download;
 mod error;
 mod folder;
+mod listing_wait;
 mod location;
 mod settings;
 mod store;
@@ -22,6 +23,7 @@ mod upload;
 
 pub use download::Download;
 pub use error::{Error, ErrorKind, Result};
+pub use listing_wait::ListingWait;
 pub use location::Location;
 pub use settings::Settings;
 pub use store::{Entry, Patience, Store};

@@ -98,7 +98,7 @@ impl Backups {
         self.store.ensure_folder().await?;
         let marker = self.store.marker().await?;
         let catalog = self.store.routine_catalog().await?;
-        let files = self.own_files(&region, &catalog).await?;
+        let files = Box::pin(self.await_own_files(&region, &catalog)).await?;
         let unknown = match Box::pin(self.check_ownership(&region, marker, &catalog)).await {
             // Backups in a store that covers nothing are better than none, if new keys do not wait anyway.
             Err(StoreError::Refused(Cause::UnknownStore, text)) if !region.backup_required => Some(text),
@@ -144,6 +144,29 @@ impl Backups {
             counts: is_own && !self.findings.has(Cause::NotShared),
             region,
         })))
+    }
+
+    /// Like [`Self::own_files`], but gives the listing time to reach the covered index.
+    async fn await_own_files(
+        &self,
+        region: &Region,
+        catalog: &Catalog,
+    ) -> Result<Vec<StoredFile>, StoreError> {
+        let files = self.own_files(region, catalog).await?;
+        let Some(listed) = files.last().map(|file| file.last_index) else {
+            return Ok(files);
+        };
+
+        // A known problem explains the missing files, and its repair must not wait.
+        let is_explained = self.findings.has(Cause::Damaged) || self.findings.has(Cause::UnknownStore);
+        if listed >= region.covered_index || is_explained {
+            return Ok(files);
+        }
+
+        self.store
+            .await_segments(region.incarnation, listed, region.covered_index)
+            .await?;
+        self.own_files(region, catalog).await
     }
 
     /// Lists this incarnation's newest backup and the unbroken run of segments after it. Fails if the store has

@@ -86,6 +86,14 @@ async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<(), S
 
 async fn rehearse(store: &BackupStore, creator: &BackupCreator, base: &Backup) -> Result<(), ContentsError> {
     let view = creator.raft.view();
+    store
+        .await_segments(
+            base.incarnation(),
+            base.head.log_index,
+            view.state.covered_index(),
+        )
+        .await?;
+
     // This store was just opened, so it has no cached headers and reads them all.
     store.catalog().await?.newest(creator.now())?;
     let mut contents = read_beside(store, base, &creator.keyring, &view.state).await?;

@@ -20,7 +20,7 @@ use super::findings::Cause;
 use bytes::Bytes;
 use jiff::Timestamp;
 use kms_backup::{Damage, Head};
-use kms_object_store::{ErrorKind, Location, Patience, Store};
+use kms_object_store::{ErrorKind, ListingWait, Location, Patience, Store};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
 use kms_storage::StorageError;
@@ -236,11 +236,34 @@ impl BackupStore {
             upload.write(&piece).await?;
         }
         let bytes = upload.finish().await?;
+
+        self.await_backup(time).await?;
         Ok(StoredBackup {
             time,
             location: self.location().join(&name),
             bytes,
         })
+    }
+
+    /// Waits until a bucket lists the backup of `time`. Until then, the schedule would write further ones.
+    async fn await_backup(&self, time: Timestamp) -> Result<(), StoreError> {
+        if !self.location().is_bucket() {
+            return Ok(());
+        }
+
+        let wait = ListingWait::start();
+        while !wait.is_over() {
+            let listed = self.list().await?;
+            if listed.iter().any(|backup| backup.time == time) {
+                return Ok(());
+            }
+            wait.pause().await;
+        }
+
+        Err(StoreError::Other(format!(
+            "{} was written, but the bucket does not list it yet, so a restore would not find it",
+            self.location().join(&self.name(time))
+        )))
     }
 
     pub(super) fn name(&self, time: Timestamp) -> String {

@@ -6,7 +6,7 @@
 use super::{BackupStore, SHORT_HEAD_BYTES, StoreError, StoredFile};
 use kms_backup::{Damage, Head, Reader};
 use kms_domain::vocabulary::Incarnation;
-use kms_object_store::{Download, Entry, ErrorKind, Location, Upload};
+use kms_object_store::{Download, Entry, ErrorKind, ListingWait, Location, Upload};
 use std::time::SystemTime;
 
 /// The most segments in one listing.
@@ -109,6 +109,29 @@ impl BackupStore {
             if page.len() < SEGMENTS_PER_PAGE_MAX {
                 return Ok(chain);
             }
+        }
+    }
+
+    /// Gives a bucket time to list the segments that lead from the entry `listed` to the entry `stored`. The
+    /// caller finds out whether any is still missing.
+    pub(crate) async fn await_segments(
+        &self,
+        incarnation: Incarnation,
+        mut listed: u64,
+        stored: u64,
+    ) -> Result<(), StoreError> {
+        if !self.location().is_bucket() {
+            return Ok(());
+        }
+
+        let wait = ListingWait::start();
+        loop {
+            let chain = self.chain_after(incarnation, listed).await?;
+            listed = chain.files.last().map_or(listed, |file| file.last_index);
+            if listed >= stored || wait.is_over() {
+                return Ok(());
+            }
+            wait.pause().await;
         }
     }
 
