@@ -20,7 +20,7 @@ use std::time::Duration;
 const PROMPT_READ_BYTES_MAX: u64 = 8 << 20;
 
 /// The number of segments after which a full backup starts a new chain, which bounds the time of a restore.
-pub(super) const CHAIN_SEGMENTS_MAX: usize = 2_000;
+const CHAIN_SEGMENTS_MAX: usize = 2_000;
 
 /// The least time between two such backups. A burst of new keys can write that many segments in seconds.
 const CHAIN_AGE_MIN: Duration = Duration::from_secs(300);
@@ -32,6 +32,13 @@ pub(super) enum Examined {
     /// A restore would fail, or would lack covered entries.
     Damaged,
     Intact(Box<Coverage>),
+}
+
+/// Whether an examination asks the other members for the newest file, which costs each of them some reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Checked,
+    LeftToCaller,
 }
 
 /// The files that a restore would read.
@@ -69,9 +76,13 @@ impl Coverage {
 impl Backups {
     /// Finds out whether the region may write to the store and what a restore would read, and records the findings.
     pub(super) fn examine(&self) -> BoxFuture<'_, Result<Examined, StoreError>> {
-        Box::pin(async {
+        self.examine_with(Sharing::Checked)
+    }
+
+    pub(super) fn examine_with(&self, sharing: Sharing) -> BoxFuture<'_, Result<Examined, StoreError>> {
+        Box::pin(async move {
             let _examining = self.examining.lock().await;
-            let examined = match self.find_coverage().await {
+            let examined = match self.find_coverage(sharing).await {
                 Err(StoreError::Damaged(reason)) => {
                     self.findings.set(Cause::Damaged, Some(reason));
                     Ok(Examined::Damaged)
@@ -92,7 +103,7 @@ impl Backups {
         })
     }
 
-    async fn find_coverage(&self) -> Result<Option<Box<Coverage>>, StoreError> {
+    async fn find_coverage(&self, sharing: Sharing) -> Result<Option<Box<Coverage>>, StoreError> {
         // This precedes the listings, so that they must show every covered entry.
         let region = self.current_region().await?;
         self.store.ensure_folder().await?;
@@ -125,7 +136,7 @@ impl Backups {
             return Ok(None);
         };
         self.check_files(&region, base, &files).await?;
-        if is_own && self.creator.is_archiver() {
+        if sharing == Sharing::Checked && is_own && self.creator.is_archiver() {
             self.check_sharing(&last.name, Wait::ForOne).await?;
         }
         let last_head = match last.segment {

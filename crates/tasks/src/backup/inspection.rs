@@ -1,30 +1,32 @@
-//! The leader's frequent and cheap check that every file of the chain is present, has its size and can be read.
+//! The leader's frequent and cheap check that every file of the chain is listed with its size. Each
+//! inspection also reads a few files, in turn. Only the rehearsal reads them all.
 
-use super::coverage::{CHAIN_SEGMENTS_MAX, Coverage, Examined};
+use super::coverage::{Coverage, Examined, Sharing};
 use super::findings::Cause;
 use super::sharing::Wait;
 use super::{Backups, Relation, StoreError};
-use futures_util::{StreamExt, stream};
 use kms_platform::config::Mode;
 use kms_platform::object_stores::{Purpose, StoreHealth};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The time from one inspection to the next, for each file of the chain. A short chain is cheap to check often.
-const INTERVAL_PER_FILE: Duration = Duration::from_millis(500);
+/// The time from one inspection to the next grows by the store's listing interval for this many files of the
+/// chain. A short chain is cheap to list often.
+const FILES_PER_INTERVAL: u32 = 8;
 
-/// The upper limit of that time, which leaves half a minute to report damage within two minutes.
+/// The upper limit of that time, which leaves half a minute to report a missing file within two minutes.
 const INTERVAL_MAX: Duration = Duration::from_secs(90);
 
 /// How often a node checks whether it leads.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The limit on concurrent file reads. This leaves a thread and connections to the archiver.
-const READS_MAX: usize = 3;
+/// The most files that one inspection probes. Providers charge for each read.
+const PROBES_MAX: usize = 2;
 
 pub(super) async fn run(backups: &Backups, health: &StoreHealth) {
     let mut newest = backups.newest.subscribe();
+    let mut probes = Probes::default();
     loop {
         if !backups.creator.is_writer() {
             health.succeeded(Purpose::BackupCheck);
@@ -34,7 +36,7 @@ pub(super) async fn run(backups: &Backups, health: &StoreHealth) {
 
         let began = Instant::now();
         newest.mark_unchanged();
-        let inspected = Box::pin(inspect(backups)).await;
+        let inspected = Box::pin(inspect(backups, &mut probes)).await;
         if !matches!(inspected, Ok(Some(_))) {
             backups.must_examine.store(true, Ordering::Relaxed);
         }
@@ -48,7 +50,8 @@ pub(super) async fn run(backups: &Backups, health: &StoreHealth) {
             inspected => {
                 health.succeeded(Purpose::BackupCheck);
                 let files = inspected.ok().flatten().unwrap_or(0);
-                INTERVAL_PER_FILE
+                let per_file = backups.list_interval() / FILES_PER_INTERVAL;
+                per_file
                     .saturating_mul(files.try_into().unwrap_or(u32::MAX))
                     .clamp(backups.list_interval(), INTERVAL_MAX)
             }
@@ -58,15 +61,15 @@ pub(super) async fn run(backups: &Backups, health: &StoreHealth) {
 }
 
 /// Returns the number of files in the chain, or `None` if the archiver must not rely on what it knows.
-async fn inspect(backups: &Backups) -> Result<Option<usize>, StoreError> {
-    let Examined::Intact(coverage) = backups.examine().await? else {
+async fn inspect(backups: &Backups, probes: &mut Probes) -> Result<Option<usize>, StoreError> {
+    let Examined::Intact(coverage) = backups.examine_with(Sharing::LeftToCaller).await? else {
         backups.requested.notify_one();
         return Ok(None);
     };
     if coverage.is_too_long(backups.creator.now()) {
         backups.requested.notify_one();
     }
-    if let Some(reason) = find_unreadable(backups, &coverage).await? {
+    if let Some(reason) = find_unreadable(backups, &coverage, probes).await? {
         backups.report_damage(&coverage.base, reason);
         return Ok(None);
     }
@@ -96,14 +99,32 @@ async fn inspect(backups: &Backups) -> Result<Option<usize>, StoreError> {
     Ok(Some(coverage.files.len()))
 }
 
-/// Reads the first byte of each file, and returns the first error that concerns only that file.
-async fn find_unreadable(backups: &Backups, coverage: &Coverage) -> Result<Option<String>, StoreError> {
-    let store = &backups.store;
-    // A longer chain is about to be replaced.
-    let count = coverage.files.len().min(2 * CHAIN_SEGMENTS_MAX);
-    let read = |index: usize| store.read_start(&coverage.files[index].name, 1);
-    let mut reads = stream::iter(0..count).map(read).buffered(READS_MAX);
-    while let Some(result) = reads.next().await {
+/// Chooses the files that each inspection reads.
+#[derive(Default)]
+struct Probes {
+    next: usize,
+}
+
+impl Probes {
+    /// Returns the next positions in a chain of `files` files.
+    fn advance(&mut self, files: usize) -> Vec<usize> {
+        let positions: Vec<usize> = (self.next..files)
+            .chain(0..files)
+            .take(PROBES_MAX.min(files))
+            .collect();
+        self.next = positions.last().map_or(0, |last| last + 1);
+        positions
+    }
+}
+
+/// Reads the first byte of the next few files, and returns the first error that concerns only one file.
+async fn find_unreadable(
+    backups: &Backups,
+    coverage: &Coverage,
+    probes: &mut Probes,
+) -> Result<Option<String>, StoreError> {
+    for position in probes.advance(coverage.files.len()) {
+        let result = backups.store.read_start(&coverage.files[position].name, 1).await;
         if let Err(StoreError::Damaged(reason)) = result {
             return Ok(Some(reason));
         }
@@ -130,4 +151,23 @@ async fn check_data_disk(backups: &Backups, coverage: &Coverage) -> Result<(), S
     });
     backups.findings.set(Cause::OnDataDisk, problem);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probes_visit_two_files_in_turn_while_the_chain_changes() {
+        let mut probes = Probes::default();
+        for (files, expected) in [
+            (3, &[0, 1][..]),
+            (3, &[2, 0]),
+            (144, &[1, 2]),
+            (1, &[0]),
+            (0, &[]),
+        ] {
+            assert_eq!(probes.advance(files), expected);
+        }
+    }
 }
