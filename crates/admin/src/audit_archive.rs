@@ -5,7 +5,7 @@ use kms_domain::KmsError;
 use kms_object_store::ErrorKind;
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
-use kms_trail::archive::{PATHS_MAX, Source, StoredArchive};
+use kms_trail::archive::{PATHS_MAX, Source, StoredArchive, Unread};
 
 impl AdminCall {
     /// Lists the objects or the subfolders in one folder of the region's archive.
@@ -35,7 +35,8 @@ impl AdminCall {
         let fetched = self.audit_archive()?.fetch(&request.paths).await;
         let objects = fetched.map_err(store_error)?.into_iter();
         let objects = objects.map(|object| v1::AuditArchiveObject {
-            problem: object.as_ref().err().cloned(),
+            problem: object.as_ref().err().map(ToString::to_string),
+            cold: object == Err(Unread::Cold),
             contents: object.unwrap_or_default(),
         });
         Ok(v1::ReadAuditArchiveResponse {

@@ -24,12 +24,12 @@ mod source;
 mod upload;
 mod verify;
 
-pub use catalog::{Catalog, Origin, Restore};
+pub use catalog::{Catalog, Origin, Restore, await_listed};
 pub use name::Stream;
 pub use object::Signer;
 pub use progress::ArchiveStatus;
 pub use search::{Found, search};
-pub use source::{Fetched, PATHS_MAX, Source, StoredArchive};
+pub use source::{Fetched, PATHS_MAX, Source, StoredArchive, Unread};
 pub use upload::{Step, UploadError, Uploader};
 pub use verify::{ArchiveReport, Checks, StreamReport, verify};
 

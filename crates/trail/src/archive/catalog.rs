@@ -1,8 +1,9 @@
 //! The streams of an archive, and the keys that may sign them.
 
-use super::source::{Reader, valid_names};
-use super::{Name, Object, Source, Stream};
+use super::source::valid_names;
+use super::{Name, Object, Source, Stream, Unread};
 use crate::{Digest, Event, NOTE, Note, link_of};
+use kms_object_store::ListingWait;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The restore with which an incarnation began, from its `RegionRestored` note.
@@ -162,25 +163,83 @@ pub(super) async fn names_in<S: Source>(
     Ok(names)
 }
 
+/// Gives a bucket time to list the object with which a stream has reached `line` and `until_ms`. The caller
+/// finds out whether it is still missing.
+///
+/// # Errors
+/// Fails if the archive cannot be reached.
+pub async fn await_listed<S: Source>(
+    source: &S,
+    stream: &Stream,
+    line: u64,
+    until_ms: u64,
+) -> Result<(), S::Error> {
+    if line == 0 {
+        return Ok(());
+    }
+
+    let wait = ListingWait::start();
+    loop {
+        let hours = source.folders(&stream.to_string()).await?;
+        let last = last_name(source, stream, &hours).await?;
+        let is_listed = last.is_some_and(|name| name.next() > line && name.until_ms >= until_ms);
+        if is_listed || wait.is_over() {
+            return Ok(());
+        }
+        wait.pause().await;
+    }
+}
+
+/// Returns the last name in the last of a stream's `hours`.
+pub(super) async fn last_name<S: Source>(
+    source: &S,
+    stream: &Stream,
+    hours: &[String],
+) -> Result<Option<Name>, S::Error> {
+    match hours.last() {
+        Some(hour) => Ok(names_in(source, stream, hour).await?.pop()),
+        None => Ok(None),
+    }
+}
+
 async fn origin_of<S: Source>(
     source: &S,
     stream: &Stream,
     hours: &[String],
 ) -> Result<Option<Origin>, S::Error> {
     for hour in hours {
-        let names = names_in(source, stream, hour).await?;
-        let mut reader = Reader::new(source, names.into_iter().map(|name| (stream, name)));
-        while let Some((_, name, object)) = reader.read().await? {
-            if let Ok(object) = object {
-                let restore = object.lines().find_map(Restore::of);
-                return Ok(Some(Origin {
-                    key: object.key(),
-                    since_ms: name.earliest_ms,
-                    restore,
-                    region: object.manifest.region,
-                }));
+        for name in names_in(source, stream, hour).await? {
+            match origin_in(source, &stream.path(&name), name.earliest_ms).await? {
+                Ok(origin) => return Ok(Some(origin)),
+                Err(Unread::Damaged(_)) => {}
+                Err(Unread::Cold) => {
+                    // The newest object has the same key, although it lacks the note of a restore.
+                    let newest = last_name(source, stream, hours).await?.unwrap_or(name);
+                    let origin = origin_in(source, &stream.path(&newest), name.earliest_ms).await?;
+                    return Ok(origin.ok());
+                }
             }
         }
     }
     Ok(None)
+}
+
+async fn origin_in<S: Source>(
+    source: &S,
+    path: &str,
+    since_ms: u64,
+) -> Result<Result<Origin, Unread>, S::Error> {
+    let fetched = source.fetch(&[path.to_owned()]).await?.pop();
+    let fetched = fetched.unwrap_or_else(|| Err(Unread::Damaged("the object was not returned".to_owned())));
+    let object = fetched.and_then(|stored| Object::decode(path, &stored).map_err(Unread::Damaged));
+
+    Ok(object.map(|object| {
+        let restore = object.lines().find_map(Restore::of);
+        Origin {
+            key: object.key(),
+            since_ms,
+            restore,
+            region: object.manifest.region,
+        }
+    }))
 }

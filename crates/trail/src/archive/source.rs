@@ -20,12 +20,26 @@ const FETCHED_BYTES: usize = 8 << 20;
 const NAMES_MAX: usize = 200_000;
 
 /// The stored bytes of an object, or the reason why it has none.
-pub type Fetched = Result<Vec<u8>, String>;
+pub type Fetched = Result<Vec<u8>, Unread>;
+
+/// The reason why a store that responds has not returned an object.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unread {
+    /// The object may be intact, but must be retrieved first.
+    #[error("the object is in cold storage")]
+    Cold,
+    /// The object is missing or too large.
+    #[error("{0}")]
+    Damaged(String),
+}
 
 /// Lists and reads a region's archive. Paths are relative to it.
 pub trait Source {
     /// The failure to reach the archive.
     type Error;
+
+    /// Returns the error of a reader that needs an object in cold storage.
+    fn cold_error(message: String) -> Self::Error;
 
     /// Returns the sorted names of a folder's subfolders.
     fn folders(&self, folder: &str) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
@@ -75,8 +89,11 @@ impl StoredArchive {
         match self.store.get(&self.name_of(path), OBJECT_BYTES_MAX).await {
             Ok(bytes) => Ok(Ok(bytes.into())),
             Err(error) => match error.kind() {
-                ErrorKind::NotFound => Ok(Err("the object is missing".to_owned())),
-                ErrorKind::TooLarge => Ok(Err("the object was altered: it is too large".to_owned())),
+                ErrorKind::NotFound => Ok(Err(Unread::Damaged("the object is missing".to_owned()))),
+                ErrorKind::Cold => Ok(Err(Unread::Cold)),
+                ErrorKind::TooLarge => Ok(Err(Unread::Damaged(
+                    "the object was altered: it is too large".to_owned(),
+                ))),
                 _ => Err(error),
             },
         }
@@ -85,6 +102,10 @@ impl StoredArchive {
 
 impl Source for StoredArchive {
     type Error = Error;
+
+    fn cold_error(message: String) -> Error {
+        Error::cold(message)
+    }
 
     async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
         self.store.folders(&self.name_of(folder)).await
@@ -141,7 +162,7 @@ impl<'a, S: Source> Reader<'a, S> {
         self.waiting.front().map(|(_, name)| name)
     }
 
-    /// Returns the next object, or what is wrong with it.
+    /// Returns the next object, or what is wrong with it. Fails at an object in cold storage.
     pub(super) async fn read(
         &mut self,
     ) -> Result<Option<(&'a Stream, Name, Result<Object, String>)>, S::Error> {
@@ -154,9 +175,18 @@ impl<'a, S: Source> Reader<'a, S> {
         let Some((stream, name)) = self.waiting.pop_front() else {
             return Ok(None);
         };
-        let fetched = self.fetched.pop_front();
-        let fetched = fetched.unwrap_or_else(|| Err("the object was not returned".to_owned()));
-        let object = fetched.and_then(|stored| Object::decode(&stream.path(&name), &stored));
+
+        let path = stream.path(&name);
+        let object = match self.fetched.pop_front() {
+            Some(Ok(stored)) => Object::decode(&path, &stored),
+            Some(Err(Unread::Damaged(problem))) => Err(problem),
+            Some(Err(Unread::Cold)) => {
+                return Err(S::cold_error(format!(
+                    "{path} is in cold storage: retrieve the archive's objects, or pass a later --since"
+                )));
+            }
+            None => Err("the object was not returned".to_owned()),
+        };
         Ok(Some((stream, name, object)))
     }
 }

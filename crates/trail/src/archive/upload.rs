@@ -3,7 +3,7 @@
 use super::name::{HOUR_MS, hour_of};
 use super::object::LINES_BYTES;
 use super::source::valid_names;
-use super::{Name, Object, Signer, Source, StoredArchive};
+use super::{Name, Object, Signer, Source, StoredArchive, Unread, await_listed};
 use crate::{Digest, Trail, digest_of, link_of};
 use kms_object_store::ErrorKind;
 use std::io;
@@ -77,6 +77,7 @@ impl Uploader {
         let cursor = match self.cursor {
             Some(cursor) => cursor,
             None => {
+                Box::pin(self.await_last_upload(signer)).await?;
                 let cursor = self.find_end(signer, now_ms).await?;
                 self.advance(cursor).await?;
                 cursor
@@ -130,6 +131,35 @@ impl Uploader {
         tokio::task::spawn_blocking(move || work(&trail)).await?
     }
 
+    /// A node can restart before the bucket lists its last objects, and must not use their numbers again.
+    async fn await_last_upload(&self, signer: &Signer) -> Result<(), UploadError> {
+        if self.archive.location().is_bucket() {
+            let saved = self.trail.status().archive.unwrap_or_default();
+            await_listed(&self.archive, &signer.stream, saved.archived, saved.until_ms).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the digest of the stream's last line up to the object at `path`, which is number `line`. Returns
+    /// `None` if that object was altered, or `key` has not signed it.
+    async fn last_digest(&self, path: &str, line: u64, key: &str) -> Result<Option<Digest>, UploadError> {
+        match self.archive.get(path).await? {
+            Ok(stored) => {
+                let object = Object::decode(path, &stored)
+                    .ok()
+                    .filter(|object| object.key() == key);
+                Ok(object.map(|object| object.manifest.last_line))
+            }
+            // Uploads must not wait for a retrieval. Verification still shows whether the trail was rolled back.
+            Err(Unread::Cold) => {
+                let read = self.blocking(move |trail| trail.read(line)).await?;
+                let digest = read.map(|(lines, _)| digest_of(first_line(&lines)));
+                Ok(Some(digest.unwrap_or_default()))
+            }
+            Err(Unread::Damaged(_)) => Ok(None),
+        }
+    }
+
     /// Finds the newest object that the trail continues. That is the stream's last object, unless it was
     /// altered or the trail was rolled back. Later objects stay in place as evidence.
     async fn find_end(&self, signer: &Signer, now_ms: u64) -> Result<Cursor, UploadError> {
@@ -151,9 +181,8 @@ impl Uploader {
             names.sort_unstable();
             while let Some(name) = names.pop() {
                 let path = stream.path(&name);
-                let fetched = self.archive.get(&path).await?;
-                let object = fetched.and_then(|stored| Object::decode(&path, &stored));
-                let Some(object) = object.ok().filter(|object| object.key() == key) else {
+                let line = name.next().saturating_sub(1);
+                let Some(digest) = self.last_digest(&path, line, &key).await? else {
                     tracing::error!(%path, "an object of the audit archive was altered or forged");
                     continue;
                 };
@@ -161,8 +190,8 @@ impl Uploader {
                 highest = name.number.max(highest);
                 let cursor = Cursor {
                     number: highest,
-                    line: name.next().saturating_sub(1),
-                    digest: object.manifest.last_line,
+                    line,
+                    digest,
                     until_ms: name.until_ms,
                 };
                 if self.blocking(move |trail| continues(trail, cursor)).await? {
@@ -186,14 +215,18 @@ fn continues(trail: &Trail, cursor: Cursor) -> io::Result<bool> {
     let Some((lines, _)) = trail.read(cursor.line)? else {
         return Ok(cursor.line == 0);
     };
-    let line = lines.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let line = first_line(&lines);
     Ok(link_of(line).is_none_or(|link| link.sequence > cursor.line) || digest_of(line) == cursor.digest)
+}
+
+fn first_line(lines: &[u8]) -> &[u8] {
+    lines.split(|byte| *byte == b'\n').next().unwrap_or_default()
 }
 
 /// Collects the lines after the cursor, as far as they are consecutive, are from one hour and fit an object.
 fn pack(trail: &Trail, signer: &Signer, cursor: Cursor, now_ms: u64) -> io::Result<Packed> {
     let mut name = Name {
-        number: cursor.number + 1,
+        number: cursor.number.saturating_add(1),
         first: cursor.line + 1,
         lines: 0,
         earliest_ms: now_ms,

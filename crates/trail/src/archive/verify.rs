@@ -1,6 +1,6 @@
 //! Verifies an archive: each object, the order of each stream, and the trails in them.
 
-use super::catalog::names_in;
+use super::catalog::last_name;
 use super::name::{HOUR_MS, hour_of, time_of};
 use super::source::Reader;
 use super::{Catalog, Name, Object, Source, Stream};
@@ -66,10 +66,7 @@ pub async fn verify<S: Source>(
     // Witnesses therefore count only up to this time.
     let mut listed_ms = 0;
     for (stream, hours) in catalog.hours.iter().filter(|(stream, _)| !(checks.skips)(stream)) {
-        let last = match hours.last() {
-            Some(hour) => names_in(source, stream, hour).await?.pop(),
-            None => None,
-        };
+        let last = last_name(source, stream, hours).await?;
         listed_ms = last.map_or(0, |last| last.until_ms).max(listed_ms);
         let streams = incarnations.entry(&stream.incarnation).or_default();
         streams.push(StreamReport::unread(stream, last, checks.since_ms));

@@ -13,7 +13,9 @@ use kms_proto::admin::v1::{
     RegionStatusRequest, RegionStatusResponse,
 };
 use kms_trail::Query;
-use kms_trail::archive::{self, Catalog, Checks, Fetched, Origin, Restore, Source, StoredArchive, Stream};
+use kms_trail::archive::{
+    self, Catalog, Checks, Fetched, Origin, Restore, Source, StoredArchive, Stream, Unread,
+};
 use prost_types::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -106,6 +108,10 @@ async fn list(connection: &Connection, folder: &str, subfolders: bool) -> Result
 impl Source for Archive {
     type Error = Failure;
 
+    fn cold_error(message: String) -> Failure {
+        Failure::ArchiveIncomplete(message)
+    }
+
     async fn folders(&self, folder: &str) -> Result<Vec<String>, Failure> {
         match self {
             Self::Direct(stored) => stored.folders(folder).await.map_err(unreadable),
@@ -131,7 +137,11 @@ impl Source for Archive {
         let response = connection.call_large(request, ANSWER_BYTES_MAX).await?;
         let objects = response.objects.into_iter();
         Ok(objects
-            .map(|object| object.problem.map_or(Ok(object.contents), Err))
+            .map(|object| match object.problem {
+                None => Ok(object.contents),
+                Some(_) if object.cold => Err(Unread::Cold),
+                Some(problem) => Err(Unread::Damaged(problem)),
+            })
             .collect())
     }
 }
@@ -261,6 +271,15 @@ async fn uploaded(
     uploaded
 }
 
+fn archives_to_bucket(region: &RegionStatusResponse) -> bool {
+    let status = region
+        .audit_trail
+        .as_ref()
+        .and_then(|trail| trail.archive.as_ref());
+    let location = status.and_then(|status| status.location.parse::<Location>().ok());
+    location.is_some_and(|location| location.is_bucket())
+}
+
 /// Verifies the archive from `since_ms` on, and prints the report.
 pub(super) async fn verify(
     source: &Archive,
@@ -280,6 +299,12 @@ pub(super) async fn verify(
         (Archive::Region(connection), Some(region)) => uploaded(connection, region, sources).await,
         _ => BTreeMap::new(),
     };
+    if region.as_ref().is_some_and(archives_to_bucket) {
+        for (stream, line) in &uploaded {
+            Box::pin(archive::await_listed(source, stream, *line, 0)).await?;
+        }
+    }
+
     let catalog = source.catalog(keys, region.as_ref(), None).await?;
     let origins = catalog.origins();
 
