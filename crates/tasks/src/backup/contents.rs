@@ -50,6 +50,11 @@ impl Contents {
         &self.replay.state
     }
 
+    /// The index of the last log entry in the state.
+    pub const fn log_index(&self) -> u64 {
+        self.replay.last.index
+    }
+
     /// The id of the root key that opens the state.
     pub fn root_key(&self) -> RootKeyId {
         self.keyring.root().id()

@@ -76,6 +76,14 @@ fn describe(replayed: &Replayed, until: Option<Until>) -> String {
         replayed.last_index,
         replayed.ends_at
     )];
+    if until.is_none() {
+        lines.push(
+            "If the region made later changes, their segments are missing or hidden by delete markers: see \
+             docs/operations/object-storage.md."
+                .to_owned(),
+        );
+    }
+
     let materials = &replayed.discarded_materials;
     if let Some(until) = until {
         let entries = entries(replayed.discarded_entries);

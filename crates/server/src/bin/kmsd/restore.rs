@@ -289,9 +289,12 @@ impl VerifyBackup {
         contents.verify_secrets()?;
         let state = contents.state();
         let root_key = contents.root_key();
+        let as_of = jiff::Timestamp::from_millisecond(i64::try_from(state.log_time().0)?)?;
         writeln!(
             std::io::stdout(),
-            "{location} is intact: decrypted {} and {} with root key {root_key}{replayed}",
+            "{location} is intact up to {as_of:.0} (log index {}): decrypted {} and {} with root key \
+             {root_key}{replayed}",
+            contents.log_index(),
             count(state.key_count(), "key"),
             count(state.access_key_count(), "access key")
         )?;
