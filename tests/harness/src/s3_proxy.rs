@@ -1,14 +1,17 @@
-//! A proxy in front of a real S3 server, which counts requests and refuses some on demand.
+//! A proxy in front of a real S3 server, which counts requests, refuses some on demand, and imitates the
+//! rules of other buckets.
 
 use crate::continuous_backup::in_bucket;
-use crate::s3::S3Server;
+use crate::s3::{BUCKET, S3Server};
 use bytes::Bytes;
+use http::request::Parts;
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
@@ -25,6 +28,19 @@ pub enum Refusal {
     LostData(String),
 }
 
+/// The ways in which the bucket differs from a plain one. They apply to objects of a single part.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Rules {
+    /// Denies every write to an existing object, and every write without `If-None-Match`.
+    pub is_write_once: bool,
+    /// Denies uploads without `x-amz-server-side-encryption`.
+    pub requires_encryption: bool,
+    /// The objects that were written before this time are in cold storage.
+    pub cold_before: Option<Instant>,
+    /// How long listings omit a new object.
+    pub listing_lag: Duration,
+}
+
 /// The requests that have reached the server, and the bytes of their bodies in both directions.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Traffic {
@@ -39,6 +55,49 @@ struct Shared {
     server: String,
     refusal: Mutex<Refusal>,
     traffic: Mutex<Traffic>,
+    rules: Mutex<Rules>,
+    /// When each object was last written, by its path.
+    written: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl Shared {
+    /// Returns the status and the code with which the rules refuse a request.
+    fn broken_rule(&self, request: &Parts) -> Option<(u16, &'static str)> {
+        let rules = *self.rules.lock().unwrap();
+        let written_at = self.written.lock().unwrap().get(request.uri.path()).copied();
+
+        if request.method == Method::PUT {
+            let may_replace = written_at.is_some() || !request.headers.contains_key("if-none-match");
+            let is_plain = !request.headers.contains_key("x-amz-server-side-encryption");
+            let is_denied = (rules.is_write_once && may_replace) || (rules.requires_encryption && is_plain);
+            return is_denied.then_some((403, "AccessDenied"));
+        }
+
+        let is_cold = written_at? < rules.cold_before?;
+        (request.method == Method::GET && is_cold).then_some((403, "InvalidObjectState"))
+    }
+
+    fn without_new_objects(&self, listing: &str) -> String {
+        let lag = self.rules.lock().unwrap().listing_lag;
+        let written = self.written.lock().unwrap();
+        let is_new = |entry: &str| {
+            let (_, rest) = entry.split_once("<Key>").unwrap_or_default();
+            let (key, _) = rest.split_once('<').unwrap_or_default();
+            written
+                .get(&format!("/{BUCKET}/{key}"))
+                .is_some_and(|at| at.elapsed() < lag)
+        };
+
+        let mut parts = listing.split("<Contents>");
+        let mut kept = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            match part.split_once("</Contents>") {
+                Some((entry, rest)) if is_new(entry) => kept += rest,
+                _ => kept.extend(["<Contents>", part]),
+            }
+        }
+        kept
+    }
 }
 
 pub struct S3Proxy {
@@ -65,6 +124,10 @@ impl S3Proxy {
 
     pub fn refuse(&self, refusal: Refusal) {
         *self.shared.refusal.lock().unwrap() = refusal;
+    }
+
+    pub fn change_rules(&self, change: impl FnOnce(&mut Rules)) {
+        change(&mut self.shared.rules.lock().unwrap());
     }
 
     /// Returns the traffic since the last call.
@@ -98,7 +161,7 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
         Refusal::SlowDownUntil(end) if Instant::now() < *end => Some((503, "SlowDown")),
         Refusal::ReadsOf(name) if is_read && head.uri.path().contains(name) => Some((403, "AccessDenied")),
         Refusal::LostData(name) if is_read && head.uri.path().contains(name) => Some((500, "InternalError")),
-        _ => None,
+        _ => shared.broken_rule(&head),
     };
     if let Some((status, code)) = error {
         return Ok(Response::builder()
@@ -106,14 +169,23 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
             .body(format!("<Error><Code>{code}</Code></Error>").into())?);
     }
 
+    if head.method == Method::PUT {
+        let path = head.uri.path().to_owned();
+        shared.written.lock().unwrap().insert(path, Instant::now());
+    }
+
     let socket = TokioIo::new(TcpStream::connect(&shared.server).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
     tokio::spawn(connection);
-    let (head, body) = sender
+    let (mut head, body) = sender
         .send_request(Request::from_parts(head, Full::new(sent.clone())))
         .await?
         .into_parts();
-    let received = body.collect().await?.to_bytes();
+    let mut received = body.collect().await?.to_bytes();
+    if is_listing {
+        received = shared.without_new_objects(str::from_utf8(&received)?).into();
+        head.headers.remove("content-length");
+    }
 
     let mut traffic = shared.traffic.lock().unwrap();
     traffic.reads += u64::from(is_read);

@@ -1,5 +1,6 @@
 //! Continuous backup: the archived log, restores that replay it, and key material that waits for it.
 
+mod buckets;
 mod damage;
 mod disaster;
 mod histories;

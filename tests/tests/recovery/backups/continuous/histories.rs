@@ -18,7 +18,7 @@ async fn beside(first: &Scene) -> anyhow::Result<Scene> {
 }
 
 /// Restores a copy with the settings of `production`, but does not start it.
-async fn restore_copy(production: &mut Scene) -> anyhow::Result<Scene> {
+pub(super) async fn restore_copy(production: &mut Scene) -> anyhow::Result<Scene> {
     let mut copy = beside(production).await?;
     let root_key = |scene: &Scene| scene.cluster.folder().join(LOST).join("root.key");
     fs::copy(root_key(production), root_key(&copy))?;
