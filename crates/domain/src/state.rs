@@ -19,6 +19,7 @@ mod kmip;
 mod kmip_attributes;
 mod lookup;
 mod losses;
+mod outage;
 mod peer_aliases;
 mod protection;
 mod proxy_stores;
@@ -31,6 +32,7 @@ pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use key_hierarchy::hierarchy_events;
 pub use key_lists::Direction;
+pub use outage::{Doubt, OutageForecast};
 pub use protection::Gap;
 pub use resolve::Resolved;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
@@ -126,11 +128,13 @@ macro_rules! state {
 
             /// Returns the state, or `None` if two rows of a map have the same key.
             pub fn finish(self) -> Option<State> {
-                Some(State {
+                let mut state = State {
                     region: self.region,
                     $($rows: build_map(self.$rows, |row| ($(Clone::clone(&row.$part)),+))?,)+
                     derived: self.derived,
-                })
+                };
+                state.count_all_copies();
+                Some(state)
             }
         }
     };
@@ -227,6 +231,13 @@ impl State {
 
     /// Like [`State::write_row`], for a caller that has already read the stored row, `before`.
     fn replace(&mut self, key: &RowKey, before: Option<&Row>, after: Option<Row>) {
+        let rows = before.into_iter().chain(after.as_ref());
+        let mut affected: Vec<KeyName> = rows.filter_map(outage::affected_key).collect();
+        affected.dedup();
+        for name in &affected {
+            self.count_copies(name, -1);
+        }
+
         if let Some(before) = before {
             self.derived.remove_row(before);
         }
@@ -236,6 +247,10 @@ impl State {
         match after {
             Some(row) => self.insert(row),
             None => self.delete(key),
+        }
+
+        for name in &affected {
+            self.count_copies(name, 1);
         }
     }
 }

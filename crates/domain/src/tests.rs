@@ -24,6 +24,7 @@ mod log_time;
 mod lost_revocations;
 mod memory;
 mod named_rules;
+mod outage;
 mod properties;
 mod proxy_stores;
 mod replicating;

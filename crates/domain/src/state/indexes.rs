@@ -5,6 +5,7 @@ use super::grant_index::GrantIndex;
 use super::key_lists::KeyLists;
 use super::kmip::KmipIndex;
 use super::kmip_attributes::AttributeIndex;
+use super::outage::{CopiesIndex, has_regional_policy};
 use super::peer_aliases::AliasChecksums;
 use super::protection::ProtectionIndex;
 use super::revoked_replicas::RevokedReplicas;
@@ -78,6 +79,9 @@ pub(crate) struct Indexes {
     pub(crate) kmip_attributes: AttributeIndex,
     pub(crate) alias_checksums: AliasChecksums,
     pub(crate) protection: ProtectionIndex,
+    pub(crate) copies: CopiesIndex,
+    /// IAM resources with a policy that may depend on the region, excluding deleted ones.
+    pub(crate) regional_iam: OrdSet<IamId>,
     /// Users by the fingerprints of their KMIP devices. `None` serves only as the start of a range.
     pub(crate) kmip_devices: OrdSet<([u8; 32], Option<IamId>)>,
 }
@@ -320,6 +324,8 @@ impl Indexes {
     fn add_iam_resource(&mut self, row: &IamResource) {
         if !row.deleted {
             self.iam_names.insert(iam_name(row));
+            self.regional_iam
+                .extend(has_regional_policy(row).then_some(row.id));
             self.kmip_devices.extend(
                 row.kmip_devices
                     .iter()
@@ -333,6 +339,7 @@ impl Indexes {
 
     fn remove_iam_resource(&mut self, row: &IamResource) {
         self.iam_names.remove(&iam_name(row));
+        self.regional_iam.remove(&row.id);
         for device in &row.kmip_devices {
             self.kmip_devices.remove(&(device.fingerprint, Some(row.id)));
         }

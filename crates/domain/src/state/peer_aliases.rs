@@ -24,15 +24,18 @@ impl AliasChecksums {
             ),
             _ => return,
         };
-        // FNV-1a, which is the same in every release.
-        let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
-        });
-        let checksum = self.0.remove(&region).unwrap_or(0) ^ hash;
+        let checksum = self.0.remove(&region).unwrap_or(0) ^ checksum_of(&text);
         if checksum != 0 {
             self.0.insert(region, checksum);
         }
     }
+}
+
+/// FNV-1a, which is the same in every release.
+pub(super) fn checksum_of(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 impl State {

@@ -1,6 +1,7 @@
 //! Queries about protected keys, and about the keys that would not survive an outage of this region.
 
 use super::indexes::decrement;
+use super::outage::is_usable;
 use crate::State;
 use crate::model::key::{Alias, Key, KeyName};
 use crate::model::protection::ProtectedAccount;
@@ -12,12 +13,16 @@ use std::sync::Arc;
 /// A reason why a stand-in could not serve a key as this region does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gap {
+    /// No region stands in for this one.
+    StandIn,
     /// The account of an ordinary key is not protected.
     Account,
     /// The account is protected, but a copy has not been requested yet.
     Conversion,
     /// A multi-Region key lacks a replica in a partner.
     Replica,
+    /// An alias of a multi-Region key is missing in a partner, or names another key there.
+    Alias,
     /// Imported material never leaves its region.
     Imported,
     /// Nor does the material in a custom key store.
@@ -36,9 +41,11 @@ impl Gap {
     /// The name in status reports and in a key's metadata.
     pub const fn as_str(self) -> &'static str {
         match self {
+            Self::StandIn => "no stand-in",
             Self::Account => "account not protected",
             Self::Conversion => "not copied yet",
             Self::Replica => "no replica",
+            Self::Alias => "missing alias",
             Self::Imported => "imported",
             Self::KeyStore => "custom key store",
             Self::Grants => "grants",
@@ -62,6 +69,7 @@ struct Class {
     with_copy: Option<Gap>,
     /// Such a key has no gap, but its deletion needs its owner.
     awaits_deletion: bool,
+    is_usable: bool,
 }
 
 impl Class {
@@ -76,6 +84,7 @@ impl Class {
             });
         (key.kmip.is_none() && (key.deletion.is_none() || !key.is_deleted_on_schedule())).then(|| Self {
             awaits_deletion: key.deletion.is_some(),
+            is_usable: is_usable(key),
             account: key.name.account,
             owner: key.owner().cloned(),
             holders: copy
@@ -232,6 +241,7 @@ impl State {
         let gap = Class::of(key).and_then(|class| class.gap(self, partners));
         let is_offered = !key.name.key_id.is_multi_region() && self.is_offered(&key.name);
         gap.into_iter()
+            .chain(self.lacks_alias(key, partners).then_some(Gap::Alias))
             .chain(is_offered.then_some(Gap::ProxyStore))
             .chain(
                 self.derived
@@ -241,9 +251,20 @@ impl State {
             )
     }
 
+    /// Counts the keys that this region's callers can use, by the gap in their copies. A gap may repeat.
+    pub(super) fn usable_keys_by_gap(&self, partners: &[RegionName]) -> Vec<(Option<Gap>, u64)> {
+        let own = self.region().map(|region| &region.name);
+        let classes = self.derived.protection.classes.iter();
+        classes
+            .filter(|(class, _)| class.is_usable && (class.owner.is_none() || class.owner.as_ref() == own))
+            .map(|(class, keys)| (class.gap(self, partners), *keys))
+            .collect()
+    }
+
     /// Counts the keys with each of [`State::gaps_of`].
     pub fn gaps(&self, partners: &[RegionName]) -> BTreeMap<Gap, u64> {
         let mut counts = BTreeMap::from([(Gap::Grants, self.derived.grants_per_key.len() as u64)]);
+        counts.insert(Gap::Alias, self.keys_lacking_alias(partners));
         let offered = self
             .proxy_stores()
             .flat_map(|store| &store.keys)

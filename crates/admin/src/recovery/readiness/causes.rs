@@ -15,6 +15,7 @@ use kms_proto::admin::v1::{AccessCause, FixCommand};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// Status must not promise more than the report, so [`kms_domain::State::outage_forecast`] covers each cause.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     /// The other region lacks the key.
