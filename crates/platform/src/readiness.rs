@@ -10,6 +10,9 @@ use tokio::sync::watch;
 /// How long a node reports a request for another region, or an outdated health check.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
 
+/// Load balancers count as stopped after this time without a check.
+const SILENT_AFTER: Duration = Duration::from_secs(30);
+
 /// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadinessStatus {
@@ -28,6 +31,8 @@ pub struct Readiness {
     /// The time of the last request for each region in `stand_in.regions`.
     stood_in_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
     outdated_check_at: Arc<Mutex<Option<Instant>>>,
+    checked_at: Arc<Mutex<Option<Instant>>>,
+    had_balancer: Arc<AtomicBool>,
 }
 
 impl Default for Readiness {
@@ -39,6 +44,8 @@ impl Default for Readiness {
             outdated: Arc::default(),
             stood_in_at: Arc::default(),
             outdated_check_at: Arc::default(),
+            checked_at: Arc::default(),
+            had_balancer: Arc::default(),
         }
     }
 }
@@ -79,6 +86,26 @@ impl Readiness {
             .filter(|(_, at)| at.elapsed() < REPORTED_FOR)
             .map(|(region, _)| region.to_string())
             .collect()
+    }
+
+    /// Records a check of whether the node serves keys. Only one with a balancer's headers makes the node expect
+    /// more, because a person may also try the probe once.
+    pub fn record_balancer_check(&self, has_headers: bool) {
+        *self.checked_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        self.had_balancer.fetch_or(has_headers, Ordering::SeqCst);
+    }
+
+    /// Returns the time since the last such check.
+    pub fn balancer_check_age(&self) -> Option<Duration> {
+        let last = self.checked_at.lock().unwrap_or_else(PoisonError::into_inner);
+        last.map(|at| at.elapsed())
+    }
+
+    /// Whether all balancers have stopped checking a node that serves keys. A Kubernetes Service passes no checks
+    /// to other nodes.
+    pub fn has_silent_balancer(&self) -> bool {
+        let is_overdue = self.balancer_check_age().is_some_and(|age| age >= SILENT_AFTER);
+        is_overdue && self.had_balancer.load(Ordering::SeqCst) && self.serves_keys()
     }
 
     /// Records a load balancer's health check that lacks the headers for stand-in regions.

@@ -91,6 +91,14 @@ impl AdminCall {
             unchecked_partners: self.replication.unchecked_partners(state),
             stand_in_partners: self.replication.stand_in_partners(state).into_iter().collect(),
             balancer_outdated: self.readiness.has_outdated_balancer(),
+            balancer_check_age_ms: self.readiness.balancer_check_age().map(milliseconds),
+            balancer_silent: self.readiness.has_silent_balancer(),
+            http_port: self
+                .config
+                .http
+                .as_ref()
+                .map(|http| u32::from(http.listen.port())),
+            outage_forecast: Some(self.outage_forecast(state)),
             superseded_by: self
                 .replication
                 .superseded_by(state)
@@ -113,6 +121,29 @@ impl AdminCall {
         match tokio::time::timeout(SCAN_TIMEOUT, scan).await {
             Ok(Ok(complete)) => complete,
             _ => health,
+        }
+    }
+
+    fn outage_forecast(&self, state: &State) -> v1::OutageForecast {
+        let section = self.config.stand_in.clone().unwrap_or_default();
+        let forecast = state.outage_forecast(&section.regions, section.guest_sessions);
+
+        v1::OutageForecast {
+            stopping_keys: forecast
+                .stopping
+                .into_iter()
+                .map(|(gap, keys)| (gap.as_str().to_owned(), keys))
+                .collect(),
+            doubts: forecast
+                .doubts
+                .into_iter()
+                .map(|doubt| doubt.as_str().to_owned())
+                .collect(),
+            copies_checksums: self
+                .config
+                .stand_in_partners()
+                .map(|partner| (partner.to_string(), state.copies_checksum(partner)))
+                .collect(),
         }
     }
 

@@ -49,8 +49,13 @@ async fn ready(State(probed): State<Probed>) -> (StatusCode, &'static str) {
 }
 
 /// Also fails while the region may lack revocations. `/readyz` must not, because operators and peers have to reach such
-/// a region. The headers can only fail their own probe or cause a warning, so they need no authentication.
+/// a region. The headers can only fail their own probe or affect status, so they need no authentication.
 async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (StatusCode, &'static str) {
+    if let Some(node) = probed.get().and_then(Weak::upgrade) {
+        node.readiness
+            .record_balancer_check(headers.contains_key(NODES_IN_USE));
+    }
+
     let Some(node) = serving_keys(&probed) else {
         return response(false);
     };

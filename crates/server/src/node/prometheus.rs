@@ -52,6 +52,7 @@ kms_backup_proof_age_seconds Time since this node last rehearsed a restore succe
 kms_backup_rehearsal_interval_seconds Configured time between rehearsals of a restore.
 kms_backup_required 1 if new key material waits for the backup store, else 0.
 kms_backup_waiting_materials Key materials that cannot be used until the backup store has them.
+kms_balancer_silent 1 if load balancers have checked the node, but none has for 30 seconds, else 0.
 kms_build_info Always 1. The labels give the version and the commit of kmsd.
 kms_ca_expires_timestamp_seconds Unix time at which the CA of a listener's certificate expires.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.

@@ -48,6 +48,7 @@ fn read_serving(node: &MetricSources, state: &State) {
     let is_incomplete =
         partners.values().any(|is_set_up| !is_set_up) || node.readiness.has_outdated_balancer();
     gauge!("kms_stand_in_incomplete").set(flag(is_incomplete));
+    gauge!("kms_balancer_silent").set(flag(node.readiness.has_silent_balancer()));
     gauge!("kms_standing_in").set(number(node.readiness.standing_in_for().len() as u64));
 
     gauge!("kms_protection_incomplete")
