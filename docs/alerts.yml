@@ -333,6 +333,13 @@ groups:
         annotations:
           summary: "A switch between {{ $labels.region }} and its stand-in partner may undo revocations."
           runbook: "`kmsctl status` names the partner or the load balancer's fault: docs/guides/one-endpoint.md."
+      - alert: KmsBalancerSilent
+        expr: max by (region) (kms_balancer_silent) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Every load balancer has stopped checking a node of {{ $labels.region }}."
+          runbook: "Start the balancers, and check that they reach the probes: docs/operations/load-balancer.md."
       - alert: KmsProtectionIncomplete
         expr: max by (region) (kms_protection_incomplete) > 0
         for: 30m

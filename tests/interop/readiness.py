@@ -31,6 +31,19 @@ REPORT = ["disaster", "readiness", "--lost", LOST, "--to", STAND_IN]
 CONTEXT = {"team": "it's $a"}
 # Every principal calls these keys. The others fail or work for everyone, so only "app" calls them.
 SHARED = ["linked", "unlinked", "lenient", "reworded"]
+# The words of `kmsctl status` for each code of the report.
+COUNTED = {
+    "single_region_key": "account not protected",
+    "no_replica": "no replica",
+    "alias": "missing alias",
+}
+DOUBTED = {
+    "key_state": "copies differ",
+    "unlinked_key": "copies differ",
+    "iam_policy": "regional policies",
+    "grant": "grants",
+    "block": "blocks",
+}
 
 
 @functools.cache
@@ -283,8 +296,28 @@ def calls() -> list[Call]:
     ]
 
 
+def status_agrees() -> bool:
+    """Status counts the keys that the report lists for all callers, and mentions every other cause."""
+    regions = json.loads(kmsctl("status", "--output=json"))["Regions"]
+    answers = next(region["Answers"] for region in regions if region["Region"] == LOST)
+    text = next(answer["Text"] for answer in answers if answer["Question"] == "lose_region")
+
+    stopping = set()
+    for finding in saved["report"]["Findings"]:
+        assert (COUNTED | DOUBTED)[finding["Code"]] in text, (finding, text)
+        if finding["Code"] in COUNTED:
+            stopping |= {row["Key"] for row in finding["Affected"]}
+
+    if stopping:
+        assert text.startswith(f"{len(stopping)} keys stop"), (stopping, text)
+    else:
+        assert " stop" not in text, text
+    return True
+
+
 def record() -> None:
     saved["report"] = report()
+    until("status to agree with the report", status_agrees, AssertionError)
     saved["before"] = [call.works(LOST) for call in calls()]
     assert set(saved["before"]) == {True, False}
 

@@ -103,6 +103,11 @@ impl Endpoint {
         *locked(&self.certificate_expires_at)
     }
 
+    /// Opens a connection, completes any TLS handshake, and closes it without a request.
+    pub async fn check(&self, deadline: Instant) -> Result<(), HttpError> {
+        Box::pin(self.connect(deadline)).await.map(drop)
+    }
+
     pub(crate) async fn connect(&self, deadline: Instant) -> Result<Connection, HttpError> {
         let socket = timeout_at(deadline, self.open_socket())
             .await

@@ -73,6 +73,8 @@ catalog! {
     /// A node, a stand-in partner or a load balancer is not set up to keep revocations in force.
     StandInIncomplete = "stand_in_incomplete",
         "kms_stand_in_incomplete", "KmsStandInIncomplete", "guides/one-endpoint";
+    /// Load balancers have stopped checking a node.
+    BalancerSilent = "balancer_silent", "kms_balancer_silent", "KmsBalancerSilent", "operations/load-balancer";
     /// A protected account or a witness is not as configured.
     ProtectionIncomplete = "protection_incomplete",
         "kms_protection_incomplete", "KmsProtectionIncomplete", "guides/protected-accounts";

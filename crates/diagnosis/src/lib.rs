@@ -9,6 +9,7 @@
 //! all three.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod answers;
 mod catalog;
 mod layout;
 mod observation;
@@ -20,15 +21,18 @@ mod tests;
 mod text;
 mod topology;
 
+pub use answers::{Answer, Outcome, Question, StandIn};
 pub use catalog::ProblemKind;
 pub use layout::{RegionLayout, layout};
 pub use observation::{
-    ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations, OwnCertificate,
+    ContextObservation, HttpEndpoint, LegacyResponses, NodeError, NodeObservation, Observations,
+    OwnCertificate,
 };
 pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
 };
 pub use rules::CERTIFICATE_WARNING_S;
+pub use text::short_duration;
 pub use topology::LinkState;
 
 /// Summarizes each region and lists its problems, the most severe first.

@@ -16,6 +16,8 @@ pub struct Observations {
     pub preferred_context: Option<String>,
     /// The contexts, in the order in which their regions are reported.
     pub contexts: Vec<ContextObservation>,
+    /// The endpoints for AWS clients to which the observer tried to connect.
+    pub http_endpoints: Vec<HttpEndpoint>,
 }
 
 /// The results for one context of `kmsctl.toml`.
@@ -35,6 +37,18 @@ pub struct ContextObservation {
     pub own_certificates: Vec<OwnCertificate>,
     /// The endpoints that presented an expired certificate, each with the Unix time of its expiry.
     pub expired_endpoints: Vec<(String, i64)>,
+}
+
+/// The result of connecting to a context's `http_endpoint`.
+#[derive(Clone, Debug, serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HttpEndpoint {
+    /// The name of the context.
+    pub context: String,
+    /// The URL.
+    pub url: String,
+    /// Why the connection or its TLS handshake failed.
+    pub problem: Option<String>,
 }
 
 /// A certificate with which the observer connects.

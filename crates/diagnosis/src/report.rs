@@ -4,7 +4,7 @@
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use crate::ProblemKind;
+use crate::{Answer, HttpEndpoint, ProblemKind, StandIn};
 
 /// The state of all regions.
 #[derive(Clone, Debug, Serialize)]
@@ -74,6 +74,16 @@ pub struct RegionSummary {
     pub severity: Severity,
     /// Whether the observer could query the region.
     pub reachability: Reachability,
+    /// Whether the region only votes.
+    pub witness: bool,
+    /// The consequences of losing a node, the region or its disks, and of a restart.
+    pub answers: Vec<Answer>,
+    /// The region that stands in for this one. `None` unless this one is down.
+    pub stand_in: Option<StandIn>,
+    /// The time since a load balancer last checked a node.
+    pub balancer_check_age_s: Option<u64>,
+    /// The endpoints for AWS clients in the region's contexts.
+    pub http_endpoints: Vec<HttpEndpoint>,
     /// The number of nodes that responded.
     pub nodes_reachable: usize,
     /// The number of nodes that were queried.
@@ -106,7 +116,7 @@ pub struct RegionSummary {
     pub seal_providers: Vec<String>,
     /// Whether every node that responded requires two-person approval.
     pub approvals: Option<bool>,
-    /// The keys that the stand-ins could not serve as this region does, by reason. `None` without stand-ins.
+    /// The keys that the stand-ins could not serve as this region does, by reason.
     pub unprotected_keys: Option<BTreeMap<String, u64>>,
     /// The shortest time for which a node expects to keep an audit record.
     pub audit_retention_s: Option<u64>,

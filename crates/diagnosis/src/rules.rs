@@ -5,6 +5,7 @@ mod approvals;
 mod availability;
 mod backup_checks;
 mod backups;
+mod balancers;
 mod certificates;
 mod identities;
 mod key_stores;
@@ -25,6 +26,7 @@ pub use certificates::CERTIFICATE_WARNING_S;
 pub(crate) use certificates::first_certificate_expiry;
 pub(crate) use nodes::{builds, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
+pub(crate) use seals::unsealed;
 
 use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind, Severity};
@@ -47,6 +49,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(identities::check(region));
         problems.extend(recovery::check(topology, region));
         problems.extend(stand_in::check(topology, region));
+        problems.extend(balancers::check(region));
         problems.extend(replication::check(topology, region));
     }
     problems

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::report::worst;
 use crate::topology::{Region, Topology};
-use crate::{AuditState, DiskState, Problem, ProblemKind, RegionSummary, rules};
+use crate::{AuditState, DiskState, Problem, ProblemKind, RegionSummary, answers, rules};
 
 pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: &[Problem]) -> RegionSummary {
     let is_own = |problem: &&Problem| problem.cluster == region.cluster && problem.region == region.name;
@@ -49,16 +49,30 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         .flat_map(|node| &node.seals)
         .flat_map(|node| &node.seals);
 
+    let stand_in = if answers::is_down(region, &problems) {
+        answers::stand_in(topology, region)
+    } else {
+        None
+    };
+    let unprotected_keys = region.health.as_ref().and_then(|health| {
+        if health.stand_in_partners.is_empty() {
+            Some(health.outage_forecast.as_ref()?.stopping_keys.clone())
+        } else {
+            Some(health.unprotected_keys.clone())
+        }
+    });
+
     RegionSummary {
+        witness: topology.is_witness(region),
+        answers: answers::answer(topology, region, &problems),
+        stand_in,
+        balancer_check_age_s: answers::balancer_check_age_ms(region).map(|ms| ms / 1_000),
+        http_endpoints: answers::http_endpoints(topology, region),
         seal_providers: BTreeSet::from_iter(seals.map(|seal| seal.provider.clone()))
             .into_iter()
             .collect(),
         approvals: region.nodes.iter().map(|node| node.approvals).min(),
-        unprotected_keys: region
-            .health
-            .as_ref()
-            .filter(|health| !health.stand_in_partners.is_empty())
-            .map(|health| health.unprotected_keys.clone().into_iter().collect()),
+        unprotected_keys,
         audit_retention_s: trails().filter_map(|trail| trail.retention_s).min(),
         audit_archived: trails().map(|trail| trail.archive.is_some()).min(),
         cluster: region.cluster.clone(),

@@ -1,5 +1,6 @@
 //! Scenarios on three regions of three nodes. `tests/tests/operating/status` produces each problem for real.
 
+mod answers;
 mod availability;
 mod backups;
 mod failover;

@@ -14,6 +14,16 @@ pub(crate) fn duration(seconds: u64) -> String {
     }
 }
 
+/// Formats a duration in one unit, rounded down: "59s", "4m", "47h", "89d".
+pub fn short_duration(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3_600 => format!("{}m", seconds / 60),
+        3_600..172_800 => format!("{}h", seconds / 3_600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}
+
 /// Formats a clock offset: "3 seconds ahead of", "2 minutes behind".
 pub(crate) fn offset(offset_ms: i64) -> String {
     let side = if offset_ms < 0 { "behind" } else { "ahead of" };

@@ -284,7 +284,7 @@ impl<'a> Region<'a> {
             .any(|node| node.endpoint == endpoint && matches!(node.result, Err(NodeError::Denied(_))))
     }
 
-    fn has_context(&self, name: &str) -> bool {
+    pub(crate) fn has_context(&self, name: &str) -> bool {
         self.contexts.iter().any(|context| context.name == name)
     }
 

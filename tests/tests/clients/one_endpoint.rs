@@ -118,15 +118,24 @@ async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Resul
         let mut applications = Applications::start(&site, &CREDENTIALS)?;
         site.check_source_ip("AccessDeniedException").await?;
         warm_up(&site, &mut applications).await?;
+        site.reports("lose us-east-1: applications continue at eu-west-1")
+            .await?;
+        site.reports("us-east-1 can stand in, but the http_endpoint is a single node")
+            .await?;
 
         Fault::KilledRegion.inject(&site).await?;
         serve(&site, &mut applications, "continue", Region::StandIn).await?;
         serve(&site, &mut applications, "renew", Region::StandIn).await?;
         site.check_source_ip("DependencyTimeoutException").await?;
+        site.reports("us-east-1 is down: eu-west-1 stands in, and serves its callers")
+            .await?;
         let outage = applications.take_report();
 
         bring_back(&site, &mut applications).await?;
         ensure_no_failures("KilledRegion", &outage, &applications.take_report())?;
+
+        drop(applications);
+        status_follows_the_balancer(&mut site).await?;
         site.passed();
         Ok(())
     })
@@ -170,6 +179,28 @@ async fn no_call_fails_in_any_fault_or_recovery() -> anyhow::Result<()> {
         Ok(())
     })
     .await
+}
+
+async fn status_follows_the_balancer(site: &mut Site) -> anyhow::Result<()> {
+    site.haproxy.kill().await?;
+    let stopped = Instant::now();
+    site.reports("us-east-1: cannot connect to").await?;
+    site.reports("balancer_silent").await?;
+    site.reports("eu-west-1 can stand in, but no balancer checks both regions")
+        .await?;
+    figure(
+        GUARANTEE,
+        &format!(
+            "status warned {} s after the balancer stopped",
+            stopped.elapsed().as_secs()
+        ),
+    );
+
+    site.start_haproxy("prod")?;
+    site.reports("applications continue at eu-west-1").await?;
+    site.retry("kmsctl status > status && ! grep balancer_silent status")
+        .await
+        .map(drop)
 }
 
 /// Keeps the first calls, which load the SDKs, out of the figures.

@@ -160,7 +160,10 @@ async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<
         .create_key(OWNER, "alias/imported", json!({"Origin": "EXTERNAL"}))
         .await?;
     sites
-        .prints("status", "us-east-1 1 (account not protected) + 1 (imported)")
+        .prints("status", "lose us-east-1: 1 key stops (account not protected)")
+        .await?;
+    sites
+        .prints("status -o json", r#""account not protected": 1, "imported": 1"#)
         .await?;
     sites.protect(LOST).await?;
     reported(&sites.cluster, "protection_incomplete", "only its partners").await?;

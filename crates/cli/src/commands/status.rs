@@ -1,6 +1,7 @@
 //! `kmsctl status`: queries every context, and prints the diagnosis of `kms-diagnosis`.
 
 pub(super) mod collect;
+pub(super) mod endpoints;
 mod render;
 
 pub(super) use collect::in_parallel;
@@ -12,6 +13,7 @@ use clap::Args;
 use kms_diagnosis::{Report, Severity, diagnose};
 use kms_text::escape_for_terminal;
 use serde_json::{Value, json};
+use tokio::task::LocalSet;
 
 use crate::failure::Failure;
 use crate::output::{self, Format};
@@ -38,6 +40,9 @@ Columns:
   CLOCK    largest offset of a node's clock
   VERSION  version of kmsd
 A ? means that the value is unknown. docs/operations/monitoring.md lists every problem.
+
+Below the table, status says what happens if you lose a node, a region or all disks, or restart every node.
+For that, it also connects to each context's http_endpoint. These answers do not change the exit status.
 
 The exit status is 0 if there are at most warnings, and 10 if something is failing.";
 
@@ -69,7 +74,14 @@ impl Status {
 
 /// Returns the time of the check and its result.
 async fn check(session: &Session) -> Result<(String, Report), Failure> {
-    let observations = collect::observe(session).await?;
+    let tasks = LocalSet::new();
+    let (observed, http_endpoints) = tokio::join!(
+        Box::pin(collect::observe(session)),
+        tasks.run_until(endpoints::check_all(session))
+    );
+
+    let mut observations = observed?;
+    observations.http_endpoints = http_endpoints;
     Ok((message::time(observations.now_s, 0), diagnose(&observations)))
 }
 
@@ -116,10 +128,11 @@ pub(super) async fn with_problems(
     let (Format::Table, Ok(context)) = (session.format(), session.context_name()) else {
         return command.await;
     };
-    let (result, checked) = tokio::join!(Box::pin(command), Box::pin(check(session)));
-    if let Ok((_, report)) = checked
+    let (result, observed) = tokio::join!(Box::pin(command), Box::pin(collect::observe(session)));
+    if let Ok(observations) = observed
         && !matches!(result, Err(Failure::Usage(_)))
     {
+        let report = diagnose(&observations);
         let problems = report.problems_of_context(context);
         if !problems.is_empty() {
             let running = format!("-c {context} {name}");

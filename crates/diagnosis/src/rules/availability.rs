@@ -4,6 +4,7 @@ use kms_text::{count, plural};
 
 use super::recovery::is_in_split_brain;
 use super::seals::is_sealed;
+use crate::answers::stand_in;
 use crate::text::{duration, list};
 use crate::topology::{Link, LinkState, Region, Topology};
 use crate::{Problem, ProblemKind, Reachability};
@@ -200,10 +201,7 @@ fn no_quorum(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         first_failure(region),
     );
     Problem::failing(ProblemKind::NoQuorum, region, summary)
-        .effect(format!(
-            "Every request to {name} fails.{}",
-            still_working(topology, region)
-        ))
+        .effect(outage_effect(topology, region))
         .advice(
             "Start the nodes that are down, and check that the nodes reach each other's raft addresses. No \
              data is lost while a majority of the disks exists. Do not remove any node.",
@@ -214,10 +212,8 @@ fn no_quorum(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
 fn not_bootstrapped(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Problem {
     let name = &region.name;
     let summary = format!("The nodes of {name} that respond are not bootstrapped: they have no data.");
-    let problem = Problem::failing(ProblemKind::NotBootstrapped, region, summary).effect(format!(
-        "Every request to {name} fails.{}",
-        still_working(topology, region)
-    ));
+    let problem = Problem::failing(ProblemKind::NotBootstrapped, region, summary)
+        .effect(outage_effect(topology, region));
     match links.first() {
         Some(link) => problem.runbook("docs/runbooks/lost-disks.md").advice(format!(
             "Do not bootstrap it: {} is paired with it, so it had data. Check that its data folders are \
@@ -262,10 +258,7 @@ fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Lin
                  whether kmsd is running on the nodes. If they are only slow, raise --timeout.",
             );
     }
-    let problem = problem.effect(format!(
-        "Every request to {name} fails.{}",
-        still_working(topology, region)
-    ));
+    let problem = problem.effect(outage_effect(topology, region));
     suggest_failover(topology, region, links, problem)
 }
 
@@ -382,6 +375,27 @@ fn dependents(links: &[Link<'_, '_>]) -> String {
         count(keys, "key"),
         count(accounts, "account")
     )
+}
+
+/// Describes the effect of a region's outage on its callers.
+pub(super) fn outage_effect(topology: &Topology<'_>, region: &Region<'_>) -> String {
+    let name = &region.name;
+    match stand_in(topology, region) {
+        Some(partner) if partner.serving => format!(
+            "{} stands in for {name}, and serves its callers. Only keys with a copy there work, and most changes \
+             need {name} or a failover.",
+            partner.region
+        ),
+        Some(partner) => format!(
+            "{} can stand in for {name}, but nothing shows that callers reach it. Their requests fail unless a \
+             load balancer sends them there.",
+            partner.region
+        ),
+        None => format!(
+            "Every request to {name} fails.{}",
+            still_working(topology, region)
+        ),
+    }
 }
 
 /// The sentence that names the regions to which the callers of `region` can turn.

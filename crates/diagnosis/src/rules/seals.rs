@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse, SealStatus};
 use kms_text::plural;
 
+use super::availability::outage_effect;
 use crate::text::{list, nodes};
 use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind};
@@ -30,7 +31,7 @@ pub(super) fn is_sealed(node: &RegionStatusResponse) -> bool {
 }
 
 /// The id of each unsealed node that reports its seals, with the seals of the root key that it uses.
-fn unsealed<'a>(region: &Region<'a>) -> Vec<(u64, &'a NodeSeals, Vec<&'a SealStatus>)> {
+pub(crate) fn unsealed<'a>(region: &Region<'a>) -> Vec<(u64, &'a NodeSeals, Vec<&'a SealStatus>)> {
     let nodes = region.nodes.iter().copied();
     let reports = nodes.filter_map(|node| {
         let report = node.seals.as_ref()?;
@@ -79,8 +80,8 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
         "A sealed node serves no requests and does not vote. Do not restart the other nodes.".to_owned()
     } else {
         format!(
-            "Every request to {} fails. A sealed node loses no data: do not bootstrap or restore the region.",
-            region.name
+            "{} A sealed node loses no data: do not bootstrap or restore the region.",
+            outage_effect(topology, region)
         )
     })
     .advice(match seals().next() {

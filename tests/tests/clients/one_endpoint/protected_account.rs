@@ -76,7 +76,7 @@ async fn run(release: Option<&Path>) -> anyhow::Result<()> {
         serve(&site, &mut applications, "continue", Region::Addressed).await?;
         applications.take_report();
     }
-    site.reports("eu-west-1 none, us-east-1 none").await?;
+    site.reports("applications continue at eu-west-1").await?;
     terraform.assert_empty_plan()?;
 
     site.node("eu-west-1", 1).signal(Signal::SIGKILL)?;

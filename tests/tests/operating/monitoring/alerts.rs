@@ -105,6 +105,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsMigrationImpaired", "kms_migration_impaired 1\n"),
     ("KmsProtectionIncomplete", "kms_protection_incomplete 1\n"),
     ("KmsStandInIncomplete", "kms_stand_in_incomplete 1\n"),
+    ("KmsBalancerSilent", "kms_balancer_silent 1\n"),
     ("KmsStandingIn", "kms_standing_in 1\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),
     ("KmsDiskFills", "kms_disk_free_bytes 1000000\n"),

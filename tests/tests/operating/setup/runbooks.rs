@@ -159,8 +159,14 @@ async fn running_leader_is_retired_only_after_confirmation() -> anyhow::Result<(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn region_is_added_in_five_steps_without_other_root_keys() -> anyhow::Result<()> {
+    // Status connects to the endpoint, so the test reserves a port that refuses connections.
+    let endpoint = tokio::net::TcpSocket::new_v4()?;
+    endpoint.bind("127.0.0.9:0".parse()?)?;
+    let port = endpoint.local_addr()?.port();
+
     let kept = format!(
-        "{APPROVALS}settings.limits.certificate_reload_s = 1\nendpoints.us-east-1.host = 'kms.test'\n{ONE_NODE}"
+        "{APPROVALS}settings.limits.certificate_reload_s = 1\n\
+         endpoints.us-east-1 = {{ host = '127.0.0.9', port = {port} }}\n{ONE_NODE}"
     );
     let mut site = Site::start(&kept).await?;
     site.run("mkdir people").await?;
@@ -169,7 +175,10 @@ async fn region_is_added_in_five_steps_without_other_root_keys() -> anyhow::Resu
     site.retry("kmsctl -c sa-east-1 keys create").await?;
     assert!(!site.scratch.path().join("prod/us-east-1/root.key").exists());
     let profiles = site.run("cat prod/aws/config").await?;
-    assert!(profiles.contains("https://kms.test:7106"), "{profiles}");
+    assert!(
+        profiles.contains(&format!("https://127.0.0.9:{port}")),
+        "{profiles}"
+    );
     site.scratch.passed();
     Ok(())
 }
@@ -208,7 +217,8 @@ async fn apply_adopts_a_changed_backup_store_but_not_an_emptied_one() -> anyhow:
     let topology = |folder| format!("backup.folder = '{folder}'\n{ONE_NODE}");
     let mut site = Site::start(&topology("first")).await?;
     site.run(APPLY).await?;
-    site.retry("kmsctl status | grep 'restore proved'").await?;
+    site.retry("kmsctl status -o json | grep 'RestoreProofAgeS.: [0-9]'")
+        .await?;
     toggle_mount(&site.scratch.path().join("prod/us-east-1/node-1/first"))?;
     assert!(!site.run(APPLY).await?.contains("adopted"));
     site.retry("kmsctl status | grep backup_store_unknown").await?;

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kms_diagnosis::{ContextObservation, RegionLayout, diagnose, layout};
+use kms_diagnosis::{ContextObservation, HttpEndpoint, RegionLayout, diagnose, layout};
 use serde_json::{Value, json};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, timeout_at};
 
 use crate::commands::region::status::with_summary;
-use crate::commands::status::{collect, to_json};
+use crate::commands::status::{collect, endpoints, to_json};
 use crate::json as message;
 use crate::session::Session;
 
@@ -30,6 +30,13 @@ const OBSERVATION_LIFETIME: Duration = Duration::from_secs(10);
 pub(super) struct Monitor {
     session: Session,
     contexts: Rc<RefCell<BTreeMap<String, Observed>>>,
+    endpoints: Rc<RefCell<CheckedEndpoints>>,
+}
+
+#[derive(Default)]
+struct CheckedEndpoints {
+    is_being_checked: bool,
+    newest: Vec<HttpEndpoint>,
 }
 
 #[derive(Default)]
@@ -43,6 +50,7 @@ impl Monitor {
         Self {
             session,
             contexts: Rc::default(),
+            endpoints: Rc::default(),
         }
     }
 
@@ -55,7 +63,11 @@ impl Monitor {
     /// that the diagnosis does not cover yet.
     pub(super) async fn status(&self) -> Value {
         let deadline = Instant::now() + WAIT;
-        for query in self.start_queries() {
+        for query in self
+            .start_queries()
+            .into_iter()
+            .chain(self.start_endpoint_check())
+        {
             // A query that takes longer continues, and serves a later response.
             drop(timeout_at(deadline, query).await);
         }
@@ -73,13 +85,34 @@ impl Monitor {
             }
         }
 
-        let observations = collect::observations(&self.session, contexts);
+        let mut observations = collect::observations(&self.session, contexts);
+        observations
+            .http_endpoints
+            .clone_from(&self.endpoints.borrow().newest);
+
         let mut status = to_json(&message::time(observations.now_s, 0), &diagnose(&observations));
         for (index, region) in layout(&observations).iter().enumerate() {
             status["Regions"][index]["Layout"] = layout_json(region);
         }
         status["Pending"] = json!(pending);
         status
+    }
+
+    fn start_endpoint_check(&self) -> Option<JoinHandle<()>> {
+        if self.endpoints.borrow().is_being_checked {
+            return None;
+        }
+        self.endpoints.borrow_mut().is_being_checked = true;
+
+        let checking = endpoints::check_all(&self.session);
+        let checked = Rc::clone(&self.endpoints);
+        Some(spawn_local(async move {
+            let newest = checking.await;
+            *checked.borrow_mut() = CheckedEndpoints {
+                is_being_checked: false,
+                newest,
+            };
+        }))
     }
 
     fn start_queries(&self) -> Vec<JoinHandle<()>> {

@@ -89,6 +89,7 @@ pub(in crate::commands) fn observations(
 ) -> Observations {
     Observations {
         contexts,
+        http_endpoints: Vec::new(),
         now_s: jiff::Timestamp::now().as_second(),
         config_path: session.config_argument().map(|path| path.display().to_string()),
         preferred_context: session.context_name().ok().map(str::to_owned),

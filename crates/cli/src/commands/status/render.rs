@@ -1,9 +1,12 @@
 //! Formats a report for a terminal of 80 columns. Commands are never wrapped, so that they can be pasted.
 
+mod answers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use kms_diagnosis::{
     AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
+    short_duration,
 };
 use kms_text::{count, escape_for_terminal};
 
@@ -15,14 +18,22 @@ const HEADINGS: [&str; 12] = [
     "REGION", "UP", "QUORUM", "DISK", "AUDIT", "FENCED", "SPLIT", "LAG", "BACKUP", "CERT", "CLOCK", "VERSION",
 ];
 
-/// The table of regions, their commits, the problems, and a last line with the verdict.
+/// Any outages, the table of regions, the answers, the problems, and a last line with the verdict.
 pub(super) fn report(report: &Report) -> String {
     let mut lines = vec![table(&report.regions)];
     lines.extend(commits(&report.regions));
     lines.extend(protections(&report.regions));
-    let table = lines.join("\n");
+
+    let mut blocks = vec![
+        answers::outages(&report.regions),
+        lines,
+        answers::forecasts(&report.regions),
+    ];
+    blocks.retain(|lines| !lines.is_empty());
+    let summary = blocks.join(&String::new()).join("\n");
+
     if report.problems.is_empty() {
-        return format!("{table}\n\nOK: no problems found.");
+        return format!("{summary}\n\nOK: no problems found.");
     }
     let all = report.problems.iter();
     let failing = all
@@ -33,16 +44,16 @@ pub(super) fn report(report: &Report) -> String {
         0 => format!("OK, with {warnings}."),
         _ => format!("FAILING: {}, and {warnings}.", count(failing, "problem")),
     };
-    format!("{table}\n\n{}\n\n{verdict}", problems(&report.problems, None))
+    format!("{summary}\n\n{}\n\n{verdict}", problems(&report.problems, None))
 }
 
 fn table(regions: &[RegionSummary]) -> String {
-    let clusters: BTreeSet<_> = regions
-        .iter()
-        .filter_map(|region| region.cluster.as_ref())
-        .collect();
     let mut rows = vec![HEADINGS.map(str::to_owned)];
-    rows.extend(regions.iter().map(|region| row(region, clusters.len() > 1)));
+    rows.extend(
+        regions
+            .iter()
+            .map(|region| row(region, display_name(region, regions))),
+    );
     let width = |column: usize| {
         rows.iter()
             .map(|row| row[column].chars().count())
@@ -76,7 +87,7 @@ fn commits(regions: &[RegionSummary]) -> Vec<String> {
         .collect()
 }
 
-/// One line for each protection. These are choices, not problems.
+/// One line for each protection that no answer covers. These are choices, not problems.
 fn protections(regions: &[RegionSummary]) -> Vec<String> {
     let line = |title: &str, describe: fn(&RegionSummary) -> Option<String>| {
         let values: Vec<_> = regions
@@ -96,34 +107,6 @@ fn protections(regions: &[RegionSummary]) -> Vec<String> {
         wrap(&format!("{title}: {}", named.join(", ")))
     };
     [
-        line("backups", |region| {
-            region.backup.map(|_| {
-                if region.backup_required == Some(true) {
-                    "required"
-                } else {
-                    "not required"
-                }
-                .to_owned()
-            })
-        }),
-        line("restore proved", |region| {
-            Some(format!("{} ago", short_duration(region.restore_proof_age_s?)))
-        }),
-        line("root key seals", |region| {
-            Some(region.seal_providers.join("+")).filter(|text| !text.is_empty())
-        }),
-        line("unprotected keys", |region| {
-            let counts = region
-                .unprotected_keys
-                .as_ref()?
-                .iter()
-                .map(|(reason, keys)| format!("{keys} ({reason})"));
-            Some(
-                counts
-                    .reduce(|all, next| format!("{all} + {next}"))
-                    .unwrap_or_else(|| "none".to_owned()),
-            )
-        }),
         line("approvals", |region| {
             Some(if region.approvals? { "on" } else { "off" }.to_owned())
         }),
@@ -135,12 +118,17 @@ fn protections(regions: &[RegionSummary]) -> Vec<String> {
     .concat()
 }
 
-/// The cells of one region. Values that need attention are in upper case.
-fn row(region: &RegionSummary, shows_cluster: bool) -> [String; 12] {
-    let name = match &region.cluster {
-        Some(cluster) if shows_cluster => format!("{cluster}/{}", region.region),
+/// The name of a region, with its cluster if the report has several.
+fn display_name(region: &RegionSummary, all: &[RegionSummary]) -> String {
+    let clusters: BTreeSet<_> = all.iter().filter_map(|other| other.cluster.as_ref()).collect();
+    match &region.cluster {
+        Some(cluster) if clusters.len() > 1 => format!("{cluster}/{}", region.region),
         _ => region.region.clone(),
-    };
+    }
+}
+
+/// The cells of one region. Values that need attention are in upper case.
+fn row(region: &RegionSummary, name: String) -> [String; 12] {
     let up = match region.reachability {
         Reachability::Reachable | Reachability::Unreachable => {
             Some(format!("{}/{}", region.nodes_reachable, region.nodes_queried))
@@ -202,16 +190,6 @@ fn row(region: &RegionSummary, shows_cluster: bool) -> [String; 12] {
     cells.map(|cell| one_line(cell.as_deref().unwrap_or(UNKNOWN)))
 }
 
-/// Formats a duration in one unit, rounded down: "59s", "4m", "47h", "89d".
-fn short_duration(seconds: u64) -> String {
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => format!("{}m", seconds / 60),
-        3_600..172_800 => format!("{}h", seconds / 3_600),
-        _ => format!("{}d", seconds / 86_400),
-    }
-}
-
 /// One paragraph for each problem, shared by regions that need the same advice and no command. A suggestion
 /// that ends with `running`, the command whose output the operator is reading, is left out.
 pub(super) fn problems<'a>(problems: impl IntoIterator<Item = &'a Problem>, running: Option<&str>) -> String {
@@ -260,6 +238,11 @@ fn one_line(text: &str) -> String {
 
 /// Breaks `text` into indented lines between words. A word that is longer than a line is left whole.
 fn wrap(text: &str) -> Vec<String> {
+    wrap_after(INDENT, INDENT, text)
+}
+
+/// Like [`wrap`], but starts the first line with `first`, and the others with `indent`.
+fn wrap_after(first: &str, indent: &str, text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in one_line(text).split_whitespace() {
         match lines.last_mut() {
@@ -267,7 +250,8 @@ fn wrap(text: &str) -> Vec<String> {
                 line.push(' ');
                 line.push_str(word);
             }
-            _ => lines.push(format!("{INDENT}{word}")),
+            Some(_) => lines.push(format!("{indent}{word}")),
+            None => lines.push(format!("{first}{word}")),
         }
     }
     lines
@@ -276,7 +260,7 @@ fn wrap(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use kms_diagnosis::{ContextObservation, NodeObservation, Observations, diagnose};
-    use kms_proto::admin::v1::{AuditTrailStatus, NodeHealth, RegionStatusResponse};
+    use kms_proto::admin::v1::{AuditTrailStatus, Member, NodeHealth, RegionStatusResponse};
 
     use super::*;
 
@@ -286,6 +270,11 @@ mod tests {
             incarnation: "first".to_owned(),
             node_id: 1,
             leader_id: Some(1),
+            members: vec![Member {
+                node_id: 1,
+                voter: true,
+                ..Member::default()
+            }],
             software_version: "0.4.0".to_owned(),
             software_commit: "0123456789ab".to_owned(),
             clock_offset_ms: Some(3),
@@ -318,8 +307,12 @@ mod tests {
 REGION         UP  QUORUM DISK AUDIT FENCED SPLIT LAG BACKUP CERT CLOCK VERSION
 ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    0.4.0
   commit 0123456789ab: ap-southeast-1
-  backups: ap-southeast-1 not required
   approvals: ap-southeast-1 off
+
+lose a node:         applications stop (the region has 1 voter)
+lose ap-southeast-1: applications stop (no stand-in)
+lose all disks:      unknown (no recent rehearsal of a restore has succeeded)
+restart:             unknown (the nodes report no seals)
 
 OK: no problems found.";
         assert_eq!(report(&diagnose_node(None)), expected);

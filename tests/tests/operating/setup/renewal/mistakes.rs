@@ -108,8 +108,8 @@ async fn status_shows_the_protections_and_reports_no_running_or_removed_node_as_
     site.run(APPLY).await?;
     let status = site.retry("kmsctl status").await?;
     for text in [
-        "backups: ap-south-1 not required",
-        "seals: ap-south-1 file",
+        "every key is lost (no backup)",
+        "the root key is a plain file",
         "approvals: ap-south-1 off",
         "[backup] in the topology",
     ] {

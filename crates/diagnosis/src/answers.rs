@@ -1,0 +1,130 @@
+//! Answers what happens if a region loses a node, its site or its disks, or restarts.
+//!
+//! An answer is [`Outcome::Safe`] only on evidence. It never changes the severity of a report, because an
+//! installation may do without a protection deliberately.
+
+mod callers;
+mod disks;
+mod restart;
+
+pub(crate) use callers::{balancer_check_age_ms, http_endpoints, stand_in};
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::text::list;
+use crate::topology::{Region, Topology};
+use crate::{Problem, ProblemKind, Severity};
+
+/// The answer to one question about one region.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Answer {
+    /// The event.
+    pub question: Question,
+    /// How well the region would come through it.
+    pub outcome: Outcome,
+    /// The consequences, as a phrase for people.
+    pub text: String,
+}
+
+/// An event that an operator must plan for.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Question {
+    /// The region is down now. It then has no other answer.
+    Now,
+    /// One more node stops.
+    LoseNode,
+    /// All nodes stop.
+    LoseRegion,
+    /// The data disks of all nodes are lost.
+    LoseDisks,
+    /// All nodes restart at once.
+    Restart,
+}
+
+/// The verdict of an answer.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// Applications continue, no used key is lost, or no operator is needed.
+    Safe,
+    /// That holds only for some keys, or under a condition.
+    Partial,
+    /// Applications stop, keys may be lost, or a node does not start.
+    Unsafe,
+    /// The evidence is missing.
+    Unknown,
+}
+
+/// The region that stands in for one that is down.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StandIn {
+    /// Its name.
+    pub region: String,
+    /// Whether the callers reach it: it has received their calls, or their balancer checks it and responds.
+    pub serving: bool,
+}
+
+/// An answer without its question.
+type Verdict = (Outcome, String);
+
+/// Returns the answers for a region, given its own problems.
+pub(crate) fn answer(topology: &Topology<'_>, region: &Region<'_>, problems: &[&Problem]) -> Vec<Answer> {
+    let verdicts = if is_down(region, problems) {
+        vec![(Question::Now, callers::now(topology, region))]
+    } else if region.health.is_none() {
+        vec![(Question::LoseRegion, unknown("the region was not checked"))]
+    } else if topology.is_witness(region) {
+        vec![
+            (Question::LoseRegion, callers::lose_witness()),
+            (Question::Restart, restart::answer(region, problems)),
+        ]
+    } else {
+        vec![
+            (Question::LoseNode, callers::lose_node(topology, region)),
+            (Question::LoseRegion, callers::lose_region(topology, region)),
+            (Question::LoseDisks, disks::answer(region, problems)),
+            (Question::Restart, restart::answer(region, problems)),
+        ]
+    };
+
+    verdicts
+        .into_iter()
+        .map(|(question, (outcome, text))| Answer {
+            question,
+            outcome,
+            text,
+        })
+        .collect()
+}
+
+/// Whether the region is known to serve no caller.
+pub(crate) fn is_down(region: &Region<'_>, problems: &[&Problem]) -> bool {
+    let shows_outage = |problem: &&Problem| match problem.code {
+        ProblemKind::NoQuorum
+        | ProblemKind::NotBootstrapped
+        | ProblemKind::Fenced
+        | ProblemKind::FailedOver => true,
+        // Unless a peer names the region, the fault may be in the observer's network.
+        ProblemKind::RegionUnreachable => region.cluster.is_some(),
+        ProblemKind::NodeSealed => problem.severity == Severity::Failing,
+        ProblemKind::AuditFailing | ProblemKind::NodeNotServing => region.nodes.len() >= region.voter_count(),
+        _ => false,
+    };
+    !region.is_serving() && problems.iter().any(shows_outage)
+}
+
+fn unknown(reason: &str) -> Verdict {
+    (Outcome::Unknown, format!("unknown ({reason})"))
+}
+
+/// Lists the codes of the problems that satisfy `test`, if there are any.
+fn codes_where(problems: &[&Problem], test: impl Fn(&Problem) -> bool) -> Option<String> {
+    let matching = problems.iter().filter(|problem| test(problem));
+    let codes: BTreeSet<&str> = matching.map(|problem| problem.code.code()).collect();
+    (!codes.is_empty()).then(|| list(codes))
+}
