@@ -48,6 +48,13 @@ await scenario(async (tools) => {
     await check(page, "operator-overview");
   });
 
+  await step("the overview gives the answers of kmsctl status", async () => {
+    const { Regions } = await kmsctl("status");
+    const { Answers } = Regions.find((region) => region.Region === HOME);
+    assert.equal(Answers.length, 4);
+    for (const { Text } of Answers) await see(cardOf(page, "What happens if"), Text.replaceAll("`", ""));
+  });
+
   await step("a region's card shows its protections", async () => {
     for (const line of [
       /^Backups requiredNo$/,

@@ -32,11 +32,22 @@ export interface Problem {
   Runbook: string;
 }
 
+export interface Answer {
+  Question: "now" | "lose_node" | "lose_region" | "lose_disks" | "restart";
+  Outcome: "safe" | "partial" | "unsafe" | "unknown";
+  Text: string;
+}
+
 export interface Region {
   Cluster: string | null;
   Region: string;
   Severity: Severity;
   Reachability: "reachable" | "unreachable" | "denied" | "no_credentials" | "no_context";
+  Witness: boolean;
+  Answers: Answer[];
+  /** Set only while the region is down. */
+  StandIn: { Region: string; Serving: boolean } | null;
+  HttpEndpoints: { Context: string; Url: string; Problem: string | null }[];
   NodesReachable: number;
   NodesQueried: number;
   Quorum: boolean | null;

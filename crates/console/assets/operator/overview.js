@@ -6,6 +6,7 @@ import { h } from "../shared/dom.js";
 import { count, duration } from "../shared/format.js";
 import { badge, card, command, dash, empty, notice, page } from "../shared/ui.js";
 import { kmsctl } from "./api.js";
+import { answersCard } from "./parts/answers.js";
 import { diagram } from "./parts/diagram.js";
 import { figures, lines } from "./parts/figures.js";
 import { live, liveClock, outdatedNotice } from "./parts/live.js";
@@ -42,6 +43,7 @@ export function overviewPage({ signal }) {
         ),
         card({ title: "Diagnosis", description: summary(status), flush: true }, diagnosis(status)),
       ),
+      answersCard(status.Regions),
       h(
         "div",
         { class: "grid regions" },
