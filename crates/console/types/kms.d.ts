@@ -113,6 +113,11 @@ export interface KeyMetadata {
   XksKeyConfiguration?: XksKeyConfiguration;
   CurrentKeyMaterialId?: string;
   OutageProtection?: string;
+  PartnerCopies?: PartnerCopies;
+}
+
+export interface PartnerCopies {
+  Regions: string[];
 }
 
 export interface CreateKeyRequest {
@@ -178,6 +183,7 @@ export interface ListKeysResponse {
   Truncated: boolean;
   Total?: number;
   AliasesHidden?: boolean;
+  NewKeyCopies: PartnerCopies;
 }
 
 export interface EnableKeyRequest {

@@ -64,6 +64,7 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         multi_region: Some(copies.is_some()),
         multi_region_configuration: copies.map(|m| configuration(m, arn)),
         outage_protection: None,
+        partner_copies: partner_copies(key),
         pending_deletion_window_in_days: if awaits_replicas {
             deletion.and_then(|d| i32::try_from(d.pending_window_days).ok())
         } else {
@@ -77,6 +78,21 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         cloud_hsm_cluster_id: store.and_then(|store| Some(store.hsm()?.cluster_id.clone())),
         xks_key_configuration: xks_key_id.map(|id| v1::XksKeyConfiguration { id }),
     }
+}
+
+/// Lists the copies of a protected key outside its owner. After a failover, one of them is the primary.
+fn partner_copies(key: &Key) -> Option<v1::PartnerCopies> {
+    let owner = key.owner()?;
+    let copy = key.multi_region.as_deref()?;
+
+    let holders = copy.replicas.keys().chain([&copy.epoch.region]);
+    let mut regions: Vec<String> = holders
+        .filter(|region| *region != owner)
+        .map(ToString::to_string)
+        .collect();
+    regions.sort();
+
+    (!regions.is_empty()).then_some(v1::PartnerCopies { regions })
 }
 
 /// Builds the metadata that ReplicateKey returns for a new replica. It is derived from the primary and has

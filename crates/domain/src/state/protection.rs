@@ -158,7 +158,8 @@ impl State {
         self.protected_accounts.values().map(AsRef::as_ref)
     }
 
-    pub(crate) fn partners_of(&self, account: AccountId) -> Option<&BTreeSet<RegionName>> {
+    /// The regions that get copies of the account's ordinary keys. `None` if protection was never set.
+    pub fn partners_of(&self, account: AccountId) -> Option<&BTreeSet<RegionName>> {
         Some(&self.protected_accounts.get(&account)?.partners)
     }
 

@@ -66,6 +66,7 @@ pub(crate) async fn list_keys(
                 next_marker: page.next_marker,
                 total: None,
                 aliases_hidden: None,
+                new_key_copies: None,
             })
         })
         .await

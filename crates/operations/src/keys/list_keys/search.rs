@@ -94,12 +94,16 @@ pub(super) async fn search_keys(
                 },
             )?;
 
+            let partners = allowed.state().partners_of(account).into_iter().flatten();
             Ok(v1::ListKeysResponse {
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,
                 next_marker: page.next_marker,
                 total: Some(i32::try_from(total).unwrap_or(i32::MAX)),
                 aliases_hidden: Some(!viewer.sees_aliases()),
+                new_key_copies: Some(v1::PartnerCopies {
+                    regions: partners.map(ToString::to_string).collect(),
+                }),
             })
         })
         .await
