@@ -21,7 +21,7 @@ import {
 } from "../../shared/ui.js";
 import { kms, session } from "../api.js";
 import { call, commandsOf, loadKey } from "./calls.js";
-import { isPendingDeletion, regionsOf, shortAlias } from "./model.js";
+import { isPendingDeletion, partnersOf, regionsOf, shortAlias } from "./model.js";
 import { chips, crumbsBelow, regionLink } from "./parts.js";
 import { disableKey } from "./state-changes.js";
 
@@ -61,6 +61,7 @@ async function grantsFinding({ KeyId }) {
 function dependencies(key) {
   const here = session().region;
   const others = regionsOf(key.metadata).filter((region) => region !== here);
+  const partners = partnersOf(key.metadata).join(", ");
   const { value: aliases, error } = key.aliases;
   /** @type {(find: () => Promise<Child>) => Child} */
   const cell = (find) => load(find, { compact: true });
@@ -82,14 +83,16 @@ function dependencies(key) {
       result: key.error
         ? errorView(key.error, { compact: true })
         : finding(
-            others.length > 0,
+            others.length > 0 || partners !== "",
             others.length > 0
               ? h(
                   "div",
                   { class: "row" },
                   others.map((region) => regionLink(region, href(["keys", key.id]))),
                 )
-              : "None",
+              : partners
+                ? `Deleted with this key in ${partners}. Calls that were served there do not count as its last use.`
+                : "None",
           ),
     },
   ];

@@ -24,7 +24,15 @@ import {
 } from "../../shared/ui.js";
 import { session } from "../api.js";
 import { call, confirmChange, hasCode, loadKey, settle } from "./calls.js";
-import { hasPublicKey, isPendingDeletion, labelOf, parseArn, regionsOf, SYMMETRIC } from "./model.js";
+import {
+  hasPublicKey,
+  isPendingDeletion,
+  labelOf,
+  parseArn,
+  partnersOf,
+  regionsOf,
+  SYMMETRIC,
+} from "./model.js";
 import { KEYS_CRUMB, nameOf, none, regionLink, stateBadge, wideFact } from "./parts.js";
 import { cancelDeletion, deleteMaterial, disableKey, enableKey } from "./state-changes.js";
 
@@ -247,6 +255,8 @@ function configuration(metadata) {
     copies?.MultiRegionKeyType === "PRIMARY"
       ? `Multi-Region primary, ${replicas > 0 ? count(replicas, "replica") : "no replicas"}`
       : `Multi-Region replica of ${copies?.PrimaryKey?.Region}`;
+  const partners = partnersOf(metadata).join(", ");
+  const ordinary = partners ? `Ordinary, also stored in ${partners}` : "Single-Region";
   return facts([
     ["Key spec", metadata.KeySpec],
     ["Key usage", labelOf(metadata.KeyUsage)],
@@ -256,7 +266,7 @@ function configuration(metadata) {
         ? h("a", { href: href(["key-stores", store]) }, labelOf(metadata.Origin))
         : labelOf(metadata.Origin),
     ],
-    ["Regionality", copies ? regionality : "Single-Region"],
+    ["Regionality", copies ? regionality : ordinary],
     metadata.OutageProtection !== undefined && ["In an outage", metadata.OutageProtection],
     ["Created", time(metadata.CreationDate)],
     metadata.ValidTo !== undefined && ["Key material expires", time(metadata.ValidTo)],

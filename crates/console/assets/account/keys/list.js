@@ -23,6 +23,7 @@ import {
   labelOf,
   PURPOSES,
   parseArn,
+  partnersOf,
   regionsOf,
   SERVICE_ALIAS_PREFIX,
   STATES,
@@ -76,10 +77,12 @@ function keyCell({ id, aliases, metadata }) {
 /** @param {KeyMetadata} metadata */
 function regionsCell(metadata) {
   const copies = metadata.MultiRegionConfiguration;
-  if (!copies) return none("Single-Region");
-  const others = regionsOf(metadata).filter((region) => region !== session().region);
+  const others = [...regionsOf(metadata), ...partnersOf(metadata)].filter(
+    (region) => region !== session().region,
+  );
+  if (!copies && others.length === 0) return none("Single-Region");
   return [
-    labelOf(copies.MultiRegionKeyType),
+    copies ? labelOf(copies.MultiRegionKeyType) : "Ordinary",
     h(
       "div",
       { class: "muted small", title: others.join(", ") },

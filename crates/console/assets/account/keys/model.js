@@ -143,6 +143,14 @@ export function regionsOf(metadata) {
   return [copies?.PrimaryKey ?? [], copies?.ReplicaKeys ?? []].flat().map((copy) => copy.Region);
 }
 
+/**
+ * Returns the regions to which a protected account has copied an ordinary key.
+ * @param {KeyMetadata | undefined} metadata
+ */
+export function partnersOf(metadata) {
+  return metadata?.PartnerCopies?.Regions ?? [];
+}
+
 /** @type {Record<string, string[]>} */
 const ACTIONS_BY_USAGE = {
   ENCRYPT_DECRYPT: ["Encrypt", "Decrypt", "ReEncryptFrom", "ReEncryptTo"],

@@ -6,6 +6,7 @@ import { facts, load, notice } from "../../shared/ui.js";
 import { session } from "../api.js";
 import { call, confirmChange } from "./calls.js";
 import { keyIn, otherCopies, unlessLinked } from "./copies.js";
+import { partnersOf } from "./model.js";
 import { lastUse, nameOf } from "./parts.js";
 
 /**
@@ -36,7 +37,7 @@ export function enableKey(key) {
 
 /** @param {Key} key */
 export function disableKey(key) {
-  const { region } = session();
+  const regions = [session().region, ...partnersOf(key.metadata)].join(" and ");
   const others = otherCopies(key, "Also disable the key in");
   return confirmChange(
     { title: "Disable key", submit: "Disable key", done: "The key is disabled.", danger: true },
@@ -44,7 +45,7 @@ export function disableKey(key) {
       call("DisableKey", { KeyId: key.KeyId }),
       ...others.chosen().map((other) => call("DisableKey", { KeyId: keyIn(key, other) }, other)),
     ],
-    about("Cryptographic operations with ", key, ` fail in ${region} until you enable it again.`),
+    about("Cryptographic operations with ", key, ` fail in ${regions} until you enable it again.`),
     key.metadata?.MultiRegion &&
       h(
         "p",

@@ -1,6 +1,7 @@
 // The forms of the creation wizard's first four steps. Each returns its content and functions for its values.
 
 /** @import { KeyKind } from "../model.js" */
+/** @import { Partners } from "./placement.js" */
 import { fill, h } from "../../../shared/dom.js";
 import { checkbox, choices, field, input, pairsEditor, select, textarea } from "../../../shared/forms.js";
 import { href } from "../../../shared/router.js";
@@ -9,6 +10,7 @@ import { kms, regions } from "../../api.js";
 import { PURPOSES, SYMMETRIC } from "../model.js";
 import { ALIAS_HINT, aliasInput, checkboxGroup, formPart, showPart, toTags } from "../parts.js";
 import { loadPrincipals, principalPicker } from "../principals.js";
+import { placement, regionalityOptions } from "./placement.js";
 
 export function purposeStep() {
   const spec = select([SYMMETRIC], {});
@@ -72,8 +74,9 @@ function storeChooser() {
 /**
  * The origins, regions and rotation that are offered depend on the kind of key.
  * @param {KeyKind} kind
+ * @param {Partners} partners
  */
-export function originStep({ KeySpec }) {
+export function originStep({ KeySpec }, partners) {
   const symmetric = KeySpec === SYMMETRIC;
   const origin = choices(
     "Where does the key material come from?",
@@ -98,22 +101,10 @@ export function originStep({ KeySpec }) {
     ],
     { value: "AWS_KMS", onchange: update },
   );
-  const regionality = choices(
-    "Can the key be replicated?",
-    [
-      {
-        value: "single",
-        label: "Single-Region key",
-        hint: "It exists only in this region. This cannot be changed later.",
-      },
-      {
-        value: "multi",
-        label: "Multi-Region key",
-        hint: "Its replicas keep working while this region is down.",
-      },
-    ],
-    { value: "single", onchange: update },
-  );
+  const regionality = choices("Does the key need replicas?", regionalityOptions(partners), {
+    value: "single",
+    onchange: update,
+  });
   const others = regions().slice(1);
   const replicas = checkboxGroup("Create replicas now in", others);
   const rotate = checkbox(
@@ -133,10 +124,14 @@ export function originStep({ KeySpec }) {
         h("p", { class: "hint" }, "Each replica starts with this key's alias, description, tags and policy."),
       ),
     ),
+    placement: h("div", { role: "status" }),
     rotate: formPart(rotate),
   };
   const inStore = () => origin.value === "store";
   const multiRegion = () => !inStore() && regionality.value === "multi";
+  const chosenReplicas = () => (parts.replicas.hidden ? [] : replicas.values());
+  const place = () =>
+    placement({ Origin: origin.value, MultiRegion: multiRegion() }, chosenReplicas(), partners);
 
   function update() {
     if (inStore() && !parts.store.hasChildNodes()) fill(parts.store, load(store.list));
@@ -145,8 +140,11 @@ export function originStep({ KeySpec }) {
     // A key without material cannot be replicated yet.
     showPart(parts.replicas, multiRegion() && origin.value === "AWS_KMS" && others.length > 0);
     showPart(parts.rotate, symmetric && origin.value === "AWS_KMS");
+    fill(parts.placement, place().notice);
+    parts.placement.hidden = !parts.placement.hasChildNodes();
   }
 
+  replicas.element.addEventListener("change", update);
   update();
   return {
     KeySpec,
@@ -158,7 +156,8 @@ export function originStep({ KeySpec }) {
     /** @returns {{ Origin?: string, MultiRegion?: boolean, CustomKeyStoreId?: string, XksKeyId?: string }} */
     values: () =>
       inStore() ? store.values() : { Origin: origin.value, MultiRegion: multiRegion() || undefined },
-    replicas: () => (parts.replicas.hidden ? [] : replicas.values()),
+    replicas: chosenReplicas,
+    placement: place,
     rotate: () => !parts.rotate.hidden && rotate.input.checked,
   };
 }

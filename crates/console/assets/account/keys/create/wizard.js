@@ -13,15 +13,17 @@ import { fullAlias, labelOf } from "../model.js";
 import { chips, KEYS_CRUMB, none } from "../parts.js";
 import { fitPolicy, generatePolicy, requireJson } from "../policy-text.js";
 import { policyEditor } from "../policy-views.js";
+import { loadPartners } from "./placement.js";
 import { setupSteps, startSetup } from "./setup.js";
 import { labelsStep, originStep, permissionsStep, purposeStep } from "./steps.js";
 
 const TITLES = ["Purpose", "Origin and regions", "Alias and tags", "Permissions", "Review"];
 
 /** @type {Page} */
-export function wizardPage() {
+export async function wizardPage({ signal }) {
+  const partners = await loadPartners(signal);
   const purpose = purposeStep();
-  let origin = originStep(purpose.kind());
+  let origin = originStep(purpose.kind(), partners);
   const labels = labelsStep();
   /** @type {ReturnType<typeof permissionsStep> | undefined} */
   let permissions;
@@ -49,7 +51,9 @@ export function wizardPage() {
   /** @returns {Child} */
   function review() {
     const key = request();
-    const { alias, rotate, replicas, imported } = setup();
+    const { alias, rotate, imported } = setup();
+    const placement = origin.placement();
+    const ordinary = placement.regions.length > 1 ? "Ordinary, with copies" : "Single-Region";
     const next = generatePolicy({
       ...purpose.kind(),
       ...(permissions ?? permissionsStep()).values(),
@@ -65,13 +69,14 @@ export function wizardPage() {
         ["Key spec", key.KeySpec],
         ["Key usage", labelOf(purpose.kind().KeyUsage)],
         ["Origin", labelOf(key.Origin ?? "")],
-        ["Regionality", key.MultiRegion ? "Multi-Region" : "Single-Region"],
-        ["Regions", chips([session().region, ...replicas])],
+        ["Regionality", key.MultiRegion ? "Multi-Region" : ordinary],
+        ["Regions", chips(placement.regions)],
         ["Automatic rotation", rotate ? "Every 365 days" : "Off"],
         ["Alias", alias ? h("span", { class: "break" }, fullAlias(alias)) : none()],
         ["Description", key.Description ? h("span", { class: "break" }, key.Description) : none()],
         ["Tags", chips(key.Tags?.map((tag) => `${tag.TagKey} = ${tag.TagValue}`) ?? [])],
       ]),
+      placement.notice,
       discardsEdits &&
         notice(
           "warning",
@@ -90,7 +95,7 @@ export function wizardPage() {
   const stages = [
     () => purpose,
     () => {
-      if (origin.KeySpec !== purpose.kind().KeySpec) origin = originStep(purpose.kind());
+      if (origin.KeySpec !== purpose.kind().KeySpec) origin = originStep(purpose.kind(), partners);
       return origin;
     },
     () => ({

@@ -89,7 +89,11 @@ export function grantsTab(key) {
     card(
       {
         title: "Grants",
-        description: "A grant allows one principal some operations, without a change to the key policy.",
+        description: [
+          "A grant allows one principal some operations, without a change to the key policy.",
+          key.metadata?.PartnerCopies &&
+            " Grants are not copied to other regions, so they do not apply during an outage.",
+        ],
         actions: !key.readOnly && create,
         flush: true,
       },

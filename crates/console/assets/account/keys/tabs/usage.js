@@ -167,7 +167,10 @@ export function usageTab(key) {
     card(
       {
         title: `Calls in ${session().region}`,
-        description: "From the audit trail, without reads of the key's settings.",
+        description: [
+          "From the audit trail, without reads of the key's settings.",
+          key.metadata?.PartnerCopies && " Calls that a stand-in served are in that region's trail.",
+        ],
         actions: [period, audit],
       },
       facts([["Last cryptographic use", load(() => lastUse(key.KeyId), { compact: true })]]),
