@@ -1,6 +1,9 @@
 //! Serves the account console's static files at `/console/`, and passes all other requests to the API.
 //!
 //! Nothing here reads the node's state or authenticates a caller. The pages are an ordinary client of the API.
+//!
+//! A load balancer also sends a stand-in the browsers that ask for its partner's address. They get the
+//! partner's console, whose calls are signed for the partner like those of its applications.
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -12,6 +15,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body_util::Full;
 use hyper::body::Incoming;
 use kms_console::{Assets, Site, is_own_host, security_headers};
+use kms_domain::vocabulary::RegionName;
 use kms_platform::config::{Config, Console, Mode, Origin};
 use kms_transport::http::{HandledRequest, RequestHandler};
 use serde_json::json;
@@ -35,9 +39,11 @@ impl<A> WithConsole<A> {
     /// Adds the console to `api`, if `config` has a `[console]` section.
     pub fn new(api: Arc<A>, config: &Config) -> Self {
         let console = config.console.as_ref();
+        let partners: Vec<&str> = config.stand_in_partners().map(RegionName::as_str).collect();
         Self {
             api,
-            console: console.map(|console| ConsoleFiles::new(console, config.region.as_str(), config.mode)),
+            console: console
+                .map(|console| ConsoleFiles::new(console, config.region.as_str(), &partners, config.mode)),
         }
     }
 }
@@ -87,19 +93,31 @@ fn is_local(host: &str) -> bool {
     }
 }
 
-struct ConsoleFiles {
-    assets: Assets,
+/// The addresses and settings of one region's console.
+struct RegionConsole {
     origins: Vec<Origin>,
-    mode: Mode,
-    headers: HeaderMap,
     /// The contents of `config.json`.
     settings: Bytes,
+}
+
+impl RegionConsole {
+    fn has_host(&self, host: Option<&str>) -> bool {
+        self.origins.iter().any(|own| is_own_host(host, own.authority()))
+    }
+}
+
+struct ConsoleFiles {
+    assets: Assets,
+    own: RegionConsole,
+    partners: Vec<RegionConsole>,
+    mode: Mode,
+    headers: HeaderMap,
     /// The embedded files that have been requested with compression, by path. Their number bounds this cache.
     compressed: Mutex<BTreeMap<String, Bytes>>,
 }
 
 impl ConsoleFiles {
-    fn new(console: &Console, region: &str, mode: Mode) -> Self {
+    fn new(console: &Console, region: &str, partners: &[&str], mode: Mode) -> Self {
         let provider = console.single_sign_on.iter();
         let provider =
             provider.flat_map(|provider| [provider.issuer_origin(), provider.token_origin.clone()]);
@@ -111,43 +129,61 @@ impl ConsoleFiles {
             let value = HeaderValue::try_from(value).expect("origins contain only visible ASCII");
             (HeaderName::from_static(name), value)
         });
+
+        let partners = partners.iter().filter_map(|&partner| {
+            Some(RegionConsole {
+                origins: vec![console.regions.get(partner)?.clone()],
+                settings: settings(console, region, partner),
+            })
+        });
+
         Self {
             assets: match &console.folder {
                 Some(folder) => Assets::from_folder(Site::Account, folder.clone()),
                 None => Assets::embedded(Site::Account),
             },
-            origins: [std::slice::from_ref(&console.url), &console.other_urls].concat(),
+            own: RegionConsole {
+                origins: [std::slice::from_ref(&console.url), &console.other_urls].concat(),
+                settings: settings(console, region, region),
+            },
+            partners: partners.collect(),
             mode,
             headers: headers.collect(),
-            settings: settings(console, region).to_string().into(),
             compressed: Mutex::default(),
         }
     }
 
     fn respond<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
-        if let Some(reason) = self.refusal(request) {
-            return self.response(StatusCode::FORBIDDEN, TEXT, reason);
-        }
+        let console = match self.console_for(request) {
+            Ok(console) => console,
+            Err(reason) => return self.response(StatusCode::FORBIDDEN, TEXT, reason),
+        };
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let response = self.response(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Use GET or HEAD.\n");
             return with_header(response, ALLOW, "GET, HEAD");
         }
         match request.uri().path().strip_prefix(PREFIX) {
             None => with_header(self.response(StatusCode::FOUND, TEXT, ""), LOCATION, PREFIX),
-            Some("config.json") => self.response(StatusCode::OK, "application/json", self.settings.clone()),
+            Some("config.json") => {
+                self.response(StatusCode::OK, "application/json", console.settings.clone())
+            }
             Some(path) => self.file(path, header(request, &ACCEPT_ENCODING).is_some_and(accepts_gzip)),
         }
     }
 
-    /// Explains why a request for another host, or from another site's page, is refused.
-    fn refusal<B>(&self, request: &Request<B>) -> Option<&'static str> {
+    /// Returns the console at the request's host, or explains why a request for another host, or from another
+    /// site's page, is refused.
+    fn console_for<B>(&self, request: &Request<B>) -> Result<&RegionConsole, &'static str> {
         // HTTP/2 has the host in the URI.
         let in_uri = request.uri().authority().map(Authority::as_str);
         let host = in_uri.or_else(|| header(request, &HOST));
+        let mut consoles = std::iter::once(&self.own).chain(&self.partners);
+        let named = consoles.find(|console| console.has_host(host));
+
         // A development server cannot know the name and the port under which its container is published.
         let allows_host = self.mode == Mode::Development && host.is_some_and(is_local);
-        if !allows_host && !self.origins.iter().any(|own| is_own_host(host, own.authority())) {
-            return Some(match self.mode {
+        if !allows_host && named.is_none() {
+            return Err(match self.mode {
                 Mode::Development => {
                     "The console is not served under this host name. Open it at localhost.\n"
                 }
@@ -157,12 +193,21 @@ impl ConsoleFiles {
                 }
             });
         }
-        let origin = request.headers().get(ORIGIN)?.to_str().unwrap_or_default();
+
+        let console = named.unwrap_or(&self.own);
+        let Some(origin) = request.headers().get(ORIGIN) else {
+            return Ok(console);
+        };
+
+        let origin = origin.to_str().unwrap_or_default();
         let is_from_host = origin
             .split_once("://")
             .is_some_and(|(_, authority)| is_own_host(host, authority));
-        let is_own = (allows_host && is_from_host) || self.origins.iter().any(|own| origin == own.as_str());
-        (!is_own).then_some("The console does not accept requests from other sites.\n")
+        let is_own =
+            (allows_host && is_from_host) || console.origins.iter().any(|own| origin == own.as_str());
+        is_own
+            .then_some(console)
+            .ok_or("The console does not accept requests from other sites.\n")
     }
 
     fn file(&self, path: &str, may_compress: bool) -> Response<Full<Bytes>> {
@@ -207,10 +252,16 @@ fn with_header<B>(mut response: Response<B>, name: HeaderName, value: &'static s
     response
 }
 
-/// Returns what the pages need before anyone has signed in. It is public.
-fn settings(console: &Console, region: &str) -> serde_json::Value {
-    let others = console.regions.iter().filter(|(name, _)| *name != region);
-    let others: BTreeMap<_, _> = others.map(|(name, origin)| (name, origin.as_str())).collect();
+/// Returns what the pages of `region` need before anyone has signed in, when `own` serves them. It is public.
+fn settings(console: &Console, own: &str, region: &str) -> Bytes {
+    let mut others: BTreeMap<&str, &str> = console
+        .regions
+        .iter()
+        .map(|(name, origin)| (name.as_str(), origin.as_str()))
+        .collect();
+    others.insert(own, console.url.as_str());
+    others.remove(region);
+
     let single_sign_on = console.single_sign_on.as_ref().map(|provider| {
         json!({
             "name": provider.name,
@@ -220,7 +271,12 @@ fn settings(console: &Console, region: &str) -> serde_json::Value {
             "scopes": provider.scopes,
         })
     });
-    json!({ "region": region, "otherRegions": others, "singleSignOn": single_sign_on })
+
+    let mut settings = json!({ "region": region, "otherRegions": others, "singleSignOn": single_sign_on });
+    if region != own {
+        settings["standIn"] = json!(own);
+    }
+    settings.to_string().into()
 }
 
 /// Returns whether `Accept-Encoding` lists gzip without a weight, as browsers do.
@@ -236,15 +292,52 @@ fn gzip(bytes: &[u8]) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use super::{ConsoleFiles, HOST, Mode, Request};
+    use super::{ConsoleFiles, HOST, Mode, ORIGIN, Request, json};
 
     #[test]
     fn local_hosts_are_served_only_in_development_mode() {
         let console = toml::from_str("url = 'http://localhost:4599'").unwrap();
         for host in ["localhost:8080", "kms:4599"] {
             let request = Request::builder().header(HOST, host).body(()).unwrap();
-            let refusal = |mode| ConsoleFiles::new(&console, "us-east-1", mode).refusal(&request);
-            assert!(refusal(Mode::Development).is_none() && refusal(Mode::Production).is_some());
+            let is_served = |mode| {
+                ConsoleFiles::new(&console, "us-east-1", &[], mode)
+                    .console_for(&request)
+                    .is_ok()
+            };
+            assert!(is_served(Mode::Development) && !is_served(Mode::Production));
         }
+    }
+
+    #[test]
+    fn stand_in_serves_the_console_of_its_partner_only() {
+        let text = "url = 'https://eu.example'\n\
+                    regions = { us-east-1 = 'https://us.example', ap-south-1 = 'https://ap.example' }";
+        let console = toml::from_str(text).unwrap();
+        let files = ConsoleFiles::new(&console, "eu-west-1", &["us-east-1"], Mode::Production);
+        let settings = |host: &str, origin: &str| -> Option<serde_json::Value> {
+            let request = Request::builder()
+                .header(HOST, host)
+                .header(ORIGIN, origin)
+                .body(())
+                .unwrap();
+            let console = files.console_for(&request).ok()?;
+            Some(serde_json::from_slice(&console.settings).unwrap())
+        };
+
+        let partner = json!({
+            "region": "us-east-1",
+            "standIn": "eu-west-1",
+            "otherRegions": { "ap-south-1": "https://ap.example", "eu-west-1": "https://eu.example" },
+            "singleSignOn": null,
+        });
+        assert_eq!(settings("us.example", "https://us.example"), Some(partner));
+
+        let own = settings("eu.example", "https://eu.example").unwrap();
+        assert_eq!(own["region"], "eu-west-1");
+        assert!(own["standIn"].is_null());
+
+        assert_eq!(settings("ap.example", "https://ap.example"), None);
+        assert_eq!(settings("eu.example", "https://us.example"), None);
+        assert_eq!(settings("us.example", "https://eu.example"), None);
     }
 }

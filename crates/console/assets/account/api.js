@@ -2,6 +2,7 @@
 
 /** @import { Operations } from "../../types/kms.js" */
 /** @import { AuditRecord } from "../shared/audit.js" */
+/** @import { Session } from "./session.js" */
 /** @import { Call } from "./transport.js" */
 import { ApiError, ResolvableError } from "../shared/errors.js";
 import { href } from "../shared/router.js";
@@ -9,6 +10,7 @@ import { serverNow } from "./clock.js";
 import { config, regions } from "./config.js";
 import { activeSession, renewSession, signerForIam } from "./session.js";
 import { askForSecret } from "./sign-in/access-key.js";
+import { checkStandIn, explainStandIn } from "./stand-in.js";
 import { send } from "./transport.js";
 
 export { awsCommand } from "./command.js";
@@ -92,6 +94,12 @@ async function call(request) {
   const { region = config.region } = request;
   for (;;) {
     const session = await activeSession();
+    if (!config.standIn) rejectingRegions.delete(config.region);
+    if (config.standIn && request.service === "cloudtrail") {
+      const text = `Only ${region} can search its audit trail. The calls that ${config.standIn} serves are in the event history of that region's console.`;
+      throw new ApiError("HistoryUnavailable", text);
+    }
+
     const needsAccessKey = request.service === "iam" || rejectingRegions.has(region);
     const signer = needsAccessKey ? signerForIam() : session.signer;
     if (!signer) {
@@ -107,17 +115,24 @@ async function call(request) {
       return await send(request, signer);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
+
+      // The load balancer may have switched regions since the last call.
+      await checkStandIn();
+      if (config.standIn && request.service === "cloudtrail") continue;
+
       // A region that admits the session as a guest denies it every management call.
-      const isGuest = error.cause === "GUEST_SESSION" && region !== config.region;
+      const isGuest = error.cause === "GUEST_SESSION";
       const isRejected = isGuest || /^(UnrecognizedClient|InvalidClientTokenId)/.test(error.code);
-      if (error.code.startsWith("ExpiredToken") || (isRejected && region === config.region)) {
+      const isDirect = region === config.region && !config.standIn;
+      if (error.code.startsWith("ExpiredToken") || (isRejected && isDirect && !isGuest)) {
         await renewSession(session);
         continue;
       }
-      if (isRejected && !needsAccessKey && session.userAccessKeyId) {
+      if (isRejected && !isDirect && !needsAccessKey && session.userAccessKeyId) {
         rejectingRegions.add(region);
         continue;
       }
+      if (isRejected && region === config.region) throw foreignSessionError(session);
       if (isRejected) {
         const text = `${region} does not accept this session. Use that region's console, or the console of the account's home region.`;
         throw new ApiError("UnrecognizedClientException", text, {
@@ -125,10 +140,23 @@ async function call(request) {
           requestId: error.requestId,
         });
       }
+      if (region === config.region) explainStandIn(error, request.operation);
       if (error.denied) offerExplanation(error, region, signer.accessKeyId);
       throw error;
     }
   }
+}
+
+/**
+ * The error for a session that a stand-in has issued and its partner rejects, or the reverse.
+ * @param {Session} session
+ */
+function foreignSessionError(session) {
+  const text = "A session may not survive a switch between a region and its stand-in.";
+  return new ResolvableError("Session not accepted", text, "Sign in again", async () => {
+    await renewSession(session);
+    return true;
+  });
 }
 
 /**

@@ -4,7 +4,8 @@ import { noteServerTime } from "./clock.js";
 
 /**
  * @typedef {{ name: string | null, issuer: string, clientId: string, roles: string[], scopes: string[] }} Provider
- * @typedef {{ region: string, otherRegions: Record<string, string>, singleSignOn: Provider | null }} Config
+ * @typedef {{ region: string, otherRegions: Record<string, string>, singleSignOn: Provider | null,
+ *   standIn?: string }} Config `standIn` is the region that responds in place of `region`.
  */
 
 /** @type {Config} */

@@ -9,6 +9,7 @@ import { routes as keyRoutes, route } from "./keys/routes.js";
 import { restoreSession, session, signOut, watchSession } from "./session.js";
 import { showSignIn } from "./sign-in/page.js";
 import { finishSingleSignOn } from "./sign-in/single-sign-on.js";
+import { standInBanner } from "./stand-in.js";
 
 /** @type {import("../shared/router.js").Route[]} */
 const routes = [
@@ -42,7 +43,7 @@ const navigation = [
   },
 ];
 
-/** Each region has its own console. Changing region keeps the section, because most keys exist in only one. */
+/** Each region has its own console. Changing region keeps the section, because each region lists different keys. */
 function regionMenu() {
   const { region: own } = session();
   const items = regions().map((region) => ({
@@ -88,7 +89,13 @@ async function start() {
   const problem = await finishSingleSignOn().catch((/** @type {unknown} */ error) => error);
   if (!(await restoreSession()) || problem) await showSignIn({ problem });
   watchSession(() => showSignIn({ isRenewal: true }));
-  startShell({ home: "/keys", navigation, routes, tools: [regionMenu(), accountMenu()] });
+  startShell({
+    home: "/keys",
+    navigation,
+    routes,
+    tools: [regionMenu(), accountMenu()],
+    banner: standInBanner(),
+  });
 }
 
 start().catch((error) => {

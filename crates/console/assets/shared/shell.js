@@ -40,9 +40,10 @@ export function brand() {
  * @param {string} options.home The path of the start page.
  * @param {NavigationGroup[]} options.navigation
  * @param {Child} [options.tools] Controls at the end of the header.
+ * @param {Child} [options.banner] Shown above every page.
  * @param {Route[]} options.routes
  */
-export function startShell({ product, home, navigation, tools, routes }) {
+export function startShell({ product, home, navigation, tools, banner, routes }) {
   const outlet = h("main", { tabindex: -1 });
   const sidebar = h(
     "nav",
@@ -82,7 +83,11 @@ export function startShell({ product, home, navigation, tools, routes }) {
       ),
     ),
   );
-  fill(document.body, header, h("div", { class: "layout" }, sidebar, outlet));
+  fill(
+    document.body,
+    header,
+    h("div", { class: "layout" }, sidebar, h("div", { class: "content" }, banner, outlet)),
+  );
   const onNavigate = (/** @type {string} */ path) => {
     showSidebar(false);
     for (const link of sidebar.querySelectorAll("a")) {

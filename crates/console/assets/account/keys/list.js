@@ -9,13 +9,15 @@
 /** @import { Column, Order } from "../../shared/table.js" */
 /** @import { Outcome } from "./calls.js" */
 import { fill, h } from "../../shared/dom.js";
+import { ApiError } from "../../shared/errors.js";
 import { count } from "../../shared/format.js";
 import { field, input, select } from "../../shared/forms.js";
 import { href, replaceAddress } from "../../shared/router.js";
 import { pagedTable } from "../../shared/table.js";
 import { button, card, command, empty, errorView, linkButton, page, time } from "../../shared/ui.js";
 import { awsCommand, kms, session } from "../api.js";
-import { describeKey, PAGE_ROWS, settle } from "./calls.js";
+import { config } from "../config.js";
+import { describeKey, hasCode, PAGE_ROWS, settle } from "./calls.js";
 import {
   aliasTitle,
   fullAlias,
@@ -166,6 +168,12 @@ function keysTable({ label, search, order, nothing, signal, onFetch }) {
     if (exact) {
       fill(notes, "Only the key with exactly this alias or ID is shown.");
       return { rows: [exact] };
+    }
+    if (config.standIn && hasCode(error, "DependencyTimeoutException")) {
+      const advice = search.Text
+        ? `${config.standIn} found no key that it can serve to you under exactly this alias or ID.`
+        : "To open a customer managed key, search for its whole alias, key ID or ARN.";
+      throw new ApiError("KeyListUnavailable", `Only ${config.region} can list its keys. ${advice}`);
     }
     if (!listed) throw error;
     if (listed.Total === undefined) {

@@ -4,6 +4,7 @@
 import { h } from "../../shared/dom.js";
 import { facts, load, notice } from "../../shared/ui.js";
 import { session } from "../api.js";
+import { config } from "../config.js";
 import { call, confirmChange } from "./calls.js";
 import { keyIn, otherCopies, unlessLinked } from "./copies.js";
 import { partnersOf } from "./model.js";
@@ -46,6 +47,8 @@ export function disableKey(key) {
       ...others.chosen().map((other) => call("DisableKey", { KeyId: keyIn(key, other) }, other)),
     ],
     about("Cryptographic operations with ", key, ` fail in ${regions} until you enable it again.`),
+    config.standIn &&
+      notice("warning", undefined, `Enabling the key again needs ${config.region} or a failover.`),
     key.metadata?.MultiRegion &&
       h(
         "p",

@@ -59,12 +59,10 @@ export function sessionName(name) {
  * @param {Credentials} accessKey
  */
 async function verify(accessKey) {
-  const elsewhere = regions()
-    .slice(1)
-    .map((region) => `${region}/kms`);
+  const kmsScopes = regions().map((region) => `${region}/kms`);
   const signer = await signerFor(
     accessKey,
-    [`${config.region}/sts`, `${config.region}/iam`, ...elsewhere],
+    [`${config.region}/sts`, `${config.region}/iam`, ...kmsScopes],
     serverNow(),
   );
   const call = send({ service: "sts", operation: "GetCallerIdentity", input: {} }, signer);

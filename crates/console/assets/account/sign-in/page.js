@@ -22,7 +22,13 @@ export async function showSignIn({ isRenewal, problem }) {
       "div",
       { class: "stack tight" },
       h("h1", {}, "Sign in"),
-      h("p", { class: "muted" }, "Region ", h("span", { class: "strong" }, config.region)),
+      h(
+        "p",
+        { class: "muted" },
+        "Region ",
+        h("span", { class: "strong" }, config.region),
+        config.standIn && `, served by its stand-in ${config.standIn}`,
+      ),
     ),
     isRenewal &&
       notice("info", "Your session has ended", h("p", {}, "Sign in again to continue where you were.")),
