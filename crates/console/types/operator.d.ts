@@ -120,6 +120,9 @@ export interface NodeStatus {
     BreakGlass: boolean;
     KeysWithRolledBackChanges?: number;
     DisputedResources?: number;
+    StandInPartners: Record<string, boolean>;
+    /** The partners of each account, separated by commas. */
+    ProtectedAccounts: Record<string, string>;
   };
   KeyHierarchy?: {
     RootKeyId: string;

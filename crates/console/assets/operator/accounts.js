@@ -13,7 +13,7 @@ import { kmsctl, read } from "./api.js";
 import { blockDialog } from "./blocks.js";
 import { change, readOnlyNotice } from "./change.js";
 import { withCode } from "./parts/problems.js";
-import { regionToAsk, servingRegions } from "./parts/regions.js";
+import { bestNode, regionToAsk, servingRegions } from "./parts/regions.js";
 import { isOperator } from "./role.js";
 import { completeStatus } from "./status.js";
 
@@ -123,6 +123,7 @@ function accountsCard(region) {
   };
   const keysOf = (/** @type {string} */ account) =>
     href(["accounts", "access-keys"], { region: region.Region, account });
+  const partners = bestNode(region)?.Health?.ProtectedAccounts ?? {};
   /** @type {Column<Account>[]} */
   const columns = [
     {
@@ -130,6 +131,11 @@ function accountsCard(region) {
       cell: ({ AccountId }) => h("a", { class: "mono", href: keysOf(AccountId) }, AccountId),
     },
     { label: "Name", class: "wide", cell: (account) => account.Name },
+    {
+      label: "Keys copied to",
+      class: "nowrap",
+      cell: ({ AccountId }) => partners[AccountId]?.replaceAll(",", ", ") || "Not protected",
+    },
     ...IDENTITY_COLUMNS,
     ...(isOperator() ? [{ label: "Actions", class: "actions", cell: accountActions }] : []),
   ];

@@ -43,7 +43,7 @@ async function blocksView(reload) {
   const serving = servingRegions(status);
   /** @type {string[]} */
   const gaps = [];
-  const lists = status.Regions.map(async (region) => {
+  const lists = status.Regions.filter((region) => !region.Witness).map(async (region) => {
     try {
       if (!serving.includes(region)) throw new Error("it cannot be queried.");
       return (await read(region, "Blocks", {})).Blocks.map((block) => ({ ...block, region }));

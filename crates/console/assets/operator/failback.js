@@ -26,6 +26,7 @@ const RECOVERY_PROBLEMS = [
   "settings_disputed",
   "split_brain",
   "keys_without_primary",
+  "protection_incomplete",
   "fenced",
   "region_unreachable",
 ];
@@ -225,9 +226,10 @@ function verifyView(status, name) {
     return h("p", { class: "muted" }, `Available once ${name} has returned.`);
   const open = status.Problems.filter((problem) => RECOVERY_PROBLEMS.includes(problem.Code));
   if (open.length > 0) return problemList(open);
-  return notice(
-    "ok",
-    "The diagnosis reports nothing left from the failover",
-    h("p", {}, `You can point the applications at ${name} again.`),
-  );
+
+  const hasStandIn = Object.keys(bestNode(region)?.Health?.StandInPartners ?? {}).length > 0;
+  const callers = hasStandIn
+    ? `A load balancer returns the callers to ${name} by itself. Move back only those that you moved.`
+    : `You can point the applications at ${name} again.`;
+  return notice("ok", "The diagnosis reports nothing left from the failover", h("p", {}, callers));
 }

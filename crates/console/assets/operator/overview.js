@@ -14,6 +14,7 @@ import { problemLink, problemList, problemTitle } from "./parts/problems.js";
 import {
   backupView,
   bestNode,
+  callersNote,
   expiryView,
   isDown,
   isServing,
@@ -24,6 +25,9 @@ import {
   versionText,
 } from "./parts/regions.js";
 import { selectedCluster } from "./status.js";
+
+/** The problems whose effect on callers a stand-in removes. */
+const OUTAGES = ["region_unreachable", "no_quorum", "not_bootstrapped", "node_sealed"];
 
 /** @type {Page} */
 export function overviewPage({ signal }) {
@@ -58,24 +62,40 @@ export function overviewPage({ signal }) {
  * The most urgent problem. Causes precede their consequences in the diagnosis.
  * @param {Status} status
  */
-function banner({ Problems }) {
+function banner({ Problems, Regions }) {
   const problem = Problems.find(({ Severity, Code }) => Severity === "failing" || Code === "failed_over");
   if (!problem) return undefined;
+
+  const standIn = Regions.find((region) => region.Region === problem.Region)?.StandIn;
+  if (standIn?.Serving && OUTAGES.includes(problem.Code)) {
+    return notice(
+      "warning",
+      `${problem.Region} is down, and ${standIn.Region} serves its callers`,
+      h(
+        "p",
+        {},
+        `Protected and replicated keys keep working without a failover. Other keys need ${problem.Region}, so bring it back.`,
+      ),
+      problemLink(problem),
+    );
+  }
+
   const tone = problem.Severity === "failing" ? "danger" : "warning";
   return notice(tone, problem.Summary, h("p", {}, problem.Effect), problemLink(problem));
 }
 
 /** @param {Status} status */
 function headline({ Regions }) {
-  const checked = Regions.filter((region) => region.Layout.Up || isDown(region));
+  const sites = Regions.filter((region) => !region.Witness);
+  const checked = sites.filter((region) => region.Layout.Up || isDown(region));
   const up = checked.filter((region) =>
     region.NodesReachable > 0 ? isServing(region) && !region.Fenced : region.Layout.Up,
   );
-  const nodes = Regions.flatMap(nodesOf);
+  const nodes = sites.flatMap(nodesOf);
   const serving = nodes.filter((node) => node.state.tone === "ok");
   const lags = Regions.flatMap((region) => region.ReplicationLagMs ?? []);
-  const ages = Regions.flatMap((region) => region.BackupAgeS ?? []);
-  const unprotected = Regions.filter((region) => region.Backup && region.Backup !== "ok");
+  const ages = sites.flatMap((region) => region.BackupAgeS ?? []);
+  const unprotected = sites.filter((region) => region.Backup && region.Backup !== "ok");
   const expiries = Regions.flatMap((region) => region.CertificateExpiresInS ?? []);
   const expiry = Math.min(...expiries);
   /** @type {(part: unknown[], all: unknown[]) => (string | HTMLElement)[]} */
@@ -83,7 +103,7 @@ function headline({ Regions }) {
   return figures([
     {
       label: "Regions serving",
-      value: checked.length > 0 ? share(up, Regions) : dash(),
+      value: checked.length > 0 ? share(up, sites) : dash(),
       tone: up.length < checked.length && "danger",
     },
     {
@@ -129,17 +149,20 @@ function regionCard(region, { Problems }) {
   const { ReplicationLagMs: lag, RestoreProofAgeS: proof, AuditRetentionS: retention } = region;
   const gaps = Object.entries(region.UnprotectedKeys ?? {}).map(([reason, keys]) => `${keys} (${reason})`);
   const archived = region.AuditArchived ? ", archived" : "";
+  const note = callersNote(region);
+  const isSite = !region.Witness;
   return card(
     { title: region.Region, actions: stateBadge(regionState(region)) },
+    note && h("p", { class: "strong" }, note),
     lines([
       ["Quorum", region.Quorum === null ? dash() : region.Quorum ? "Yes" : badge("Lost", "danger")],
       ["Nodes reachable", region.NodesQueried > 0 ? responding : dash()],
-      ["Keys", node?.KeyCount.toLocaleString("en-US") ?? dash()],
-      ["Replication lag", lag === null ? dash() : lag === 0 ? "None" : shortDuration(lag / 1000)],
-      ["Newest backup", backupView(region)],
-      ["Backups required", region.Backup === null ? dash() : region.BackupRequired ? "Yes" : "No"],
-      ["Restore proved", proof === null ? dash() : `${duration(proof)} ago`],
-      ["Unprotected keys", region.UnprotectedKeys ? gaps.join(", ") || "None" : dash()],
+      isSite && ["Keys", node?.KeyCount.toLocaleString("en-US") ?? dash()],
+      isSite && ["Replication lag", lag === null ? dash() : lag === 0 ? "None" : shortDuration(lag / 1000)],
+      isSite && ["Newest backup", backupView(region)],
+      isSite && ["Backups required", region.Backup === null ? dash() : region.BackupRequired ? "Yes" : "No"],
+      isSite && ["Restore proved", proof === null ? dash() : `${duration(proof)} ago`],
+      isSite && ["Unprotected keys", region.UnprotectedKeys ? gaps.join(", ") || "None" : dash()],
       ["Root key seals", region.SealProviders.join(", ") || dash()],
       ["Approvals", region.Approvals === null ? dash() : region.Approvals ? "On" : "Off"],
       ["Audit records last", retention === null ? dash() : `${duration(retention)}${archived}`],

@@ -16,7 +16,7 @@ import {
   linkState,
   regionName,
   regionToAsk,
-  servingRegions,
+  respondingRegions,
   shortDuration,
   stateBadge,
 } from "./parts/regions.js";
@@ -38,7 +38,8 @@ export function replicationPage() {
       ),
     ];
   });
-  const subtitle = "Regions send each other their multi-Region keys and identities asynchronously.";
+  const subtitle =
+    "Regions send each other their protected keys, multi-Region keys and identities asynchronously.";
   return page({ title: "Replication", subtitle, actions: controls }, view);
 }
 
@@ -48,7 +49,7 @@ export function replicationPage() {
  * @returns {Promise<Report>}
  */
 async function reportOf(region, status) {
-  if (!servingRegions(status).includes(region)) return { region, error: "it cannot be queried." };
+  if (!respondingRegions(status).includes(region)) return { region, error: "it cannot be queried." };
   try {
     return { region, found: await read(region, "Replication", {}) };
   } catch (error) {
@@ -98,7 +99,7 @@ function matrixCell({ region, found }, to) {
   const failure = peer?.LastFailure ?? link.Problem;
   const oldest = peer?.OldestDirtySince ? `, oldest ${ago(peer.OldestDirtySince)}` : "";
   return [
-    stateBadge(linkState(link)),
+    stateBadge(linkState(link, [region, to])),
     h(
       "div",
       { class: "small muted" },
@@ -172,7 +173,7 @@ function replicasBehind({ Peers }) {
 
 /** @param {Status} status */
 async function councilView(status) {
-  const region = regionToAsk(status);
+  const region = regionToAsk(status, null, respondingRegions(status));
   const council = await read(region, "Council", {});
   if (council.Resolution === 0) {
     const text = withCode(

@@ -11,7 +11,7 @@ import { table } from "../shared/table.js";
 import { card, command, loading, notice, page, time } from "../shared/ui.js";
 import { contextOf, kmsctl, read } from "./api.js";
 import { runbook, withCode } from "./parts/problems.js";
-import { nodesOf, regionNamed, regionToAsk, servingRegions } from "./parts/regions.js";
+import { nodesOf, regionNamed, regionToAsk, respondingRegions } from "./parts/regions.js";
 import { completeStatus } from "./status.js";
 
 /** @type {Column<Verification["Trails"][number]>[]} */
@@ -27,10 +27,10 @@ const COLUMNS = [
 /** @type {Page} */
 export async function verificationPage() {
   const status = await completeStatus();
-  const names = servingRegions(status)
+  const names = respondingRegions(status)
     .map((region) => region.Region)
     .sort();
-  const regionChoice = select(names, { value: regionToAsk(status).Region });
+  const regionChoice = select(names, { value: regionToAsk(status, null, respondingRegions(status)).Region });
   const witnessChoice = select([["", "None"], ...names]);
   const downNodes = status.Regions.flatMap((region) =>
     nodesOf(region).flatMap(({ id, status: reported }) =>
@@ -44,7 +44,7 @@ export async function verificationPage() {
     ),
   );
   const chosen = () => {
-    const region = regionToAsk(status, regionChoice.value);
+    const region = regionToAsk(status, regionChoice.value, respondingRegions(status));
     const witness = regionNamed(status, witnessChoice.value);
     /** @type {[string, number][]} */
     const without = downNodes.filter(({ box }) => box.input.checked).map((node) => [node.region, node.id]);

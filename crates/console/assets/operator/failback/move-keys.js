@@ -31,7 +31,7 @@ const REFUSAL_COLUMNS = [
  * @param {Status} status
  */
 export function moveKeysView(returned, status) {
-  const holders = status.Regions.filter((region) => region !== returned);
+  const holders = status.Regions.filter((region) => region !== returned && !region.Witness);
   return h(
     "div",
     { class: "holders" },

@@ -42,7 +42,7 @@ export function dryRunStep(guide, choice, preview) {
       h(
         "p",
         {},
-        `The dry run has changed nothing. Keys without a replica stay unavailable until ${lost} returns or is restored.`,
+        `The dry run has changed nothing. Keys that are neither protected nor replicated stay unavailable until ${lost} returns or is restored.`,
       ),
     ),
     Waiting > 0 &&

@@ -52,15 +52,30 @@ export function evidenceStep(guide, status) {
   ]);
 }
 
+/**
+ * Returns the regions to declare lost. A failover must name every member that is down, but a witness alone
+ * needs none.
+ * @param {Status} status
+ */
+function lostRegions({ Regions }) {
+  const down = Regions.filter((region) => isDown(region) && !region.Layout.FailedOver);
+  return down.every((region) => region.Witness) ? [] : down;
+}
+
 /** @param {Region} region */
-function needsFailover(region) {
-  return isDown(region) && !region.Layout.FailedOver;
+function callersAdvice({ Region, StandIn }) {
+  if (!StandIn) {
+    return `The keys of ${Region} keep working in the regions that have their replicas, so move its callers first.`;
+  }
+  return StandIn.Serving
+    ? `${StandIn.Region} serves the callers of ${Region}. They need no failover to use protected and replicated keys, and a failover brings back no other key.`
+    : `${StandIn.Region} can stand in for ${Region}, but nothing shows that callers reach it. Check the load balancer first, because a failover moves no caller.`;
 }
 
 /** @param {Status} status */
 function situation(status) {
   const names = (/** @type {Region[]} */ regions) => regions.map((region) => region.Region).join(", ");
-  const down = status.Regions.filter(needsFailover);
+  const down = lostRegions(status);
   const failedOver = status.Regions.filter((region) => region.Layout.FailedOver);
   const [serving] = servingRegions(status);
   if (status.Regions.length < 2) {
@@ -86,10 +101,14 @@ function situation(status) {
   }
   if (down.length > 0) {
     const text =
-      "Encrypt and Decrypt keep working in the other regions for every key that has a replica there, so move the callers first. " +
-      "Until you fail over, you cannot rotate, replicate or move the lost keys, or change the lost accounts. " +
+      "A failover lets you change the keys and accounts that have no primary, and cannot be cancelled. " +
       "If the outage will end within hours, waiting is a good choice.";
-    return notice("warning", `${names(down)} ${down.length > 1 ? "are" : "is"} down`, h("p", {}, text));
+    return notice(
+      "warning",
+      `${names(down)} ${down.length > 1 ? "are" : "is"} down`,
+      down.map((region) => !region.Witness && h("p", {}, callersAdvice(region))),
+      h("p", {}, text),
+    );
   }
   if (failedOver.length > 0) {
     return notice(
@@ -97,6 +116,11 @@ function situation(status) {
       `${names(failedOver)} has been failed over`,
       linkButton("See the result", href(["failover", "result"]), { small: true }),
     );
+  }
+  const witnesses = status.Regions.filter((region) => region.Witness && isDown(region));
+  if (witnesses.length > 0) {
+    const text = `No call fails while ${names(witnesses)} is down. Start its nodes, or replace it.`;
+    return notice("info", "A witness needs no failover", h("p", {}, text));
   }
   if (status.Regions.some((region) => region.Layout.Links.some((link) => link.State === "silent"))) {
     const text =
@@ -135,8 +159,10 @@ function evidenceTable({ Regions }) {
     return views.length > 0 ? h("div", { class: "row tags" }, views) : dash();
   };
   const dependents = (/** @type {Region} */ region) => {
-    const counted = linksTo(region).filter(({ link }) => link.PrimaryKeys !== undefined);
-    if (counted.length === 0) return dash();
+    const counted = linksTo(region).filter(
+      ({ from, link }) => !from.Witness && link.PrimaryKeys !== undefined,
+    );
+    if (counted.length === 0 || region.Witness) return dash();
     const keys = Math.max(...counted.map(({ link }) => link.PrimaryKeys ?? 0));
     const accounts = Math.max(...counted.map(({ link }) => link.HomeAccounts ?? 0));
     // Each peer counts only the keys of which it has a replica.
@@ -172,7 +198,8 @@ function votes(successor, lost) {
  */
 function planForm(guide, initial, signal) {
   const boxes = initial.Regions.map(({ Region }) => ({ name: Region, box: checkbox(Region) }));
-  const successorChoice = select(initial.Regions.map((region) => region.Region));
+  const sites = initial.Regions.filter((region) => !region.Witness);
+  const successorChoice = select(sites.map((region) => region.Region));
   const anyway = checkbox(
     ANYWAY,
     {},
@@ -187,7 +214,7 @@ function planForm(guide, initial, signal) {
     const status = latestStatus() ?? initial;
     if (!isEdited) {
       for (const { name, box } of boxes)
-        box.input.checked = status.Regions.some((region) => region.Region === name && needsFailover(region));
+        box.input.checked = lostRegions(status).some((region) => region.Region === name);
     }
     const candidates = servingRegions(status).filter(
       (region) => !lost().includes(region.Region) && !region.Fenced,
@@ -244,7 +271,7 @@ function planForm(guide, initial, signal) {
         boxes.map(({ box }) => box),
       ),
       field("Successor", successorChoice, {
-        hint: "It takes over the accounts, and every key of which it has a usable replica. Other keys go to the next region by name.",
+        hint: "It takes over the accounts, and every key of which it has a usable copy. Other keys go to the next region by name.",
       }),
     ),
     anyway,

@@ -17,7 +17,7 @@
 export const STEPS = ["Confirm the outage", "Dry run", "Fail over", "Verify"];
 
 export const SUBTITLE =
-  "Gives the multi-Region keys of a lost region a new primary, and its accounts a new home region.";
+  "Gives the protected and multi-Region keys of a lost region a new primary, and its accounts a new home region.";
 
 /**
  * Returns the arguments of `kmsctl` that every step shares.

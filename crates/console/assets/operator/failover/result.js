@@ -1,6 +1,6 @@
 // The last step of a failover: the council's decision, and what remains to be done.
 
-/** @import { Losses, Region } from "../../../types/operator.js" */
+/** @import { Losses, Region, Status } from "../../../types/operator.js" */
 /** @import { Page } from "../../shared/router.js" */
 /** @import { Column } from "../../shared/table.js" */
 import { h } from "../../shared/dom.js";
@@ -11,14 +11,15 @@ import { card, command, empty, facts, linkButton, notice, page, steps, time } fr
 import { kmsctl, read } from "../api.js";
 import { snapshot } from "../parts/live.js";
 import { runbook, withCode } from "../parts/problems.js";
-import { regionToAsk } from "../parts/regions.js";
+import { bestNode, regionNamed, regionToAsk, servingRegions } from "../parts/regions.js";
 import { completeStatus } from "../status.js";
 import { STEPS, SUBTITLE } from "./guide.js";
 
 /** @type {Page} */
 export function resultPage({ query }) {
   const { view, controls } = snapshot(async () => {
-    const region = regionToAsk(await completeStatus(), query.get("region"));
+    const status = await completeStatus();
+    const region = regionToAsk(status, query.get("region"));
     const losses = await read(region, "Losses", {});
     if (losses.Resolution === 0) {
       const action = linkButton("Open guided failover", href(["failover"]));
@@ -27,7 +28,7 @@ export function resultPage({ query }) {
     return [
       steps(STEPS, STEPS.length - 1),
       outcome(losses, region),
-      h("div", { class: "columns" }, callersCard(region), nextCard(region)),
+      h("div", { class: "columns" }, callersCards(region, losses, status), nextCard(region)),
     ];
   });
   return page({ title: "Failover", subtitle: SUBTITLE, actions: controls }, view);
@@ -51,7 +52,7 @@ function outcome(losses, region) {
       : notice(
           "ok",
           "The failover is complete",
-          h("p", {}, "Every key that has a usable replica has a primary again."),
+          h("p", {}, "Every key that has a usable copy has a primary again."),
         ),
     losses.Silent.length > 0 &&
       notice("warning", undefined, `${losses.Silent.join(", ")} did not report its keys.`),
@@ -71,8 +72,38 @@ function outcome(losses, region) {
   ];
 }
 
+/**
+ * Callers that have a stand-in must not move, because protected keys exist only under their owner's ARN.
+ * @param {Region} successor
+ * @param {Losses} losses
+ * @param {Status} status
+ */
+function callersCards(successor, losses, status) {
+  const lost = losses.Regions.filter(({ Returned }) => !Returned)
+    .flatMap(({ Region }) => regionNamed(status, Region) ?? [])
+    .filter((region) => !region.Witness);
+  const staying = lost.flatMap(({ Region, StandIn }) => {
+    // If the region was still running, the status can be too old to name its stand-in.
+    const partner = servingRegions(status).find(
+      (other) => Region in (bestNode(other)?.Health?.StandInPartners ?? {}),
+    );
+    const name = (StandIn ?? partner)?.Region;
+    if (!name) return [];
+
+    const title = StandIn?.Serving
+      ? `The callers of ${Region} need no change`
+      : `Send the callers of ${Region} to ${name}`;
+    const route = StandIn?.Serving
+      ? `${name} serves the callers of ${Region}.`
+      : "Check that the load balancer has switched, or else change their endpoint.";
+    const settings = `Keep their region name and key ARNs. Protected keys work only in calls that are signed for ${Region}.`;
+    return card({ title }, h("p", {}, `${route} ${settings}`));
+  });
+  return [staying, staying.length < lost.length && moveCard(successor)];
+}
+
 /** @param {Region} region */
-function callersCard({ Region }) {
+function moveCard({ Region }) {
   const rows = [
     ["Endpoint and region", `Point them at ${Region}, or another region that has replicas of their keys.`],
     ["Key ARNs", "Replace the region, or use the bare key ID."],

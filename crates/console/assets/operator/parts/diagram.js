@@ -5,16 +5,17 @@
 import { h, s } from "../../shared/dom.js";
 import { count } from "../../shared/format.js";
 import { icon } from "../../shared/icons.js";
-import { linkOf, linkState, nodesOf, regionState } from "./regions.js";
+import { callersNote, linkOf, linkState, nodesOf, regionState } from "./regions.js";
 
 /** @typedef {{ x: number, y: number }} Point */
 /** @typedef {{ from: number, to: number, state: State, text: string }} Edge */
 
 /** The size of a region's box, and the margin around the drawing. */
 const WIDTH = 216;
-const HEIGHT = 112;
+const HEIGHT = 124;
 const MARGIN = 8;
 const NAME_CHARACTERS_MAX = 19;
+const NOTE_CHARACTERS_MAX = 29;
 /** With more regions than this, only links that need attention have a label. */
 const LABELLED_REGIONS_MAX = 3;
 const TONES_BY_URGENCY = ["danger", "warning", "info", "ok", "neutral"];
@@ -46,7 +47,9 @@ export function diagram(regions) {
 function describe(region) {
   const nodes = nodesOf(region);
   const serving = nodes.filter((node) => node.state.tone === "ok").length;
-  return `${region.Region}: ${regionState(region).label}, ${serving} of ${count(nodes.length, "node")} serving.`;
+  const share = `${serving} of ${count(nodes.length, "node")} ${region.Witness ? "voting" : "serving"}`;
+  const note = callersNote(region);
+  return `${region.Region}: ${regionState(region).label}, ${share}.${note ? ` ${note}.` : ""}`;
 }
 
 /**
@@ -60,7 +63,7 @@ function edgesOf(regions) {
     regions.flatMap((b, to) => {
       const links = to > from ? [linkOf(a, b.Region), linkOf(b, a.Region)] : [];
       const [state] = links
-        .flatMap((link) => (link ? linkState(link) : []))
+        .flatMap((link) => (link ? linkState(link, [a, b]) : []))
         .sort((x, y) => urgency(x) - urgency(y));
       return state
         ? { from, to, state, text: `Link between ${a.Region} and ${b.Region}: ${state.label}.` }
@@ -208,26 +211,34 @@ function box(region, centre) {
   const state = regionState(region);
   const name = region.Region;
   const nodes = nodesOf(region);
+  const note = callersNote(region);
   const step = Math.min(36, (WIDTH - 60) / Math.max(nodes.length - 1, 1));
   const radius = Math.min(14, step / 2 - 1);
   return s(
     "g",
     {
-      class: `region tone-${state.tone}`,
+      class: `region tone-${state.tone}${region.Witness ? " witness" : ""}`,
       transform: `translate(${centre.x - WIDTH / 2} ${centre.y - HEIGHT / 2})`,
     },
     s("title", {}, describe(region)),
     s("rect", { width: WIDTH, height: HEIGHT, rx: 10 }),
-    s(
-      "text",
-      { class: "name", x: 16, y: 27 },
-      name.length > NAME_CHARACTERS_MAX ? `${name.slice(0, 9)}…${name.slice(-9)}` : name,
-    ),
+    s("text", { class: "name", x: 16, y: 27 }, shortened(name, NAME_CHARACTERS_MAX)),
     glyph(state, 15, 36),
     s("text", { class: "state", x: 36, y: 48.5 }, state.label),
-    nodes.map((node, index) => chip(node, { x: 30 + index * step, y: 82 }, radius)),
-    nodes.length === 0 && s("text", { class: "note", x: 16, y: 87 }, "Nodes unknown"),
+    note && s("text", { class: "note", x: 16, y: 68 }, shortened(note, NOTE_CHARACTERS_MAX)),
+    nodes.map((node, index) => chip(node, { x: 30 + index * step, y: 96 }, radius)),
+    nodes.length === 0 && s("text", { class: "note", x: 16, y: 101 }, "Nodes unknown"),
   );
+}
+
+/**
+ * Omits the middle of a text that is too long for a box.
+ * @param {string} text
+ * @param {number} charactersMax
+ */
+function shortened(text, charactersMax) {
+  const half = Math.floor(charactersMax / 2);
+  return text.length > charactersMax ? `${text.slice(0, half)}…${text.slice(-half)}` : text;
 }
 
 /**

@@ -6,6 +6,7 @@ import { icon } from "../../shared/icons.js";
 import { href } from "../../shared/router.js";
 import { codeBlock, linkButton } from "../../shared/ui.js";
 import { mayOpen } from "../role.js";
+import { latestStatus } from "../status.js";
 import { keyed } from "./live.js";
 
 /** The page that helps with a problem: the label of its link, and its address. */
@@ -19,16 +20,32 @@ const PAGES = /** @type {const} */ ([
 ]);
 
 /**
+ * A failover cannot be cancelled, so it is urged only if nothing else can serve the region's callers.
+ * @param {Problem} problem
+ * @returns {{ label?: string, path?: readonly string[], isUrgent?: boolean }}
+ */
+function nextStep({ Code, Region, Severity }) {
+  if (Code === "region_unreachable") {
+    const region = latestStatus()?.Regions.find((each) => each.Region === Region);
+    if (region?.Witness) return { label: "See nodes", path: ["nodes"] };
+    if (region?.StandIn) return { label: "See when to fail over", path: ["failover"] };
+  }
+
+  const [, label, path] = PAGES.find(([pattern]) => pattern.test(Code)) ?? [];
+  return { label, path, isUrgent: Severity === "failing" };
+}
+
+/**
  * Returns the link to the page that helps with a problem, unless that page is open.
  * @param {Problem} problem
  */
 export function problemLink(problem) {
-  const [, label, path] = PAGES.find(([pattern]) => pattern.test(problem.Code)) ?? [];
+  const { label, path, isUrgent } = nextStep(problem);
   if (!path || location.hash.split("?")[0] === href([...path])) return undefined;
   if (!mayOpen(`/${path[0]}`)) return undefined;
   return linkButton(label, href([...path]), {
     small: true,
-    kind: problem.Severity === "failing" ? "primary" : undefined,
+    kind: isUrgent ? "primary" : undefined,
   });
 }
 

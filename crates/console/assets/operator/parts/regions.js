@@ -53,7 +53,7 @@ export function regionState(region) {
   if (region.Reachability !== "reachable") {
     if (region.Layout.Up) return state("Seen by peers", "info");
     return region.Codes.includes("region_unreachable")
-      ? state("Unreachable", "danger")
+      ? state("Unreachable", region.Witness ? "warning" : "danger")
       : state("Not checked", "neutral");
   }
   if (region.Layout.Nodes.every((node) => node.Role === "sealed")) return state("Sealed", "danger");
@@ -61,8 +61,23 @@ export function regionState(region) {
   if (!isServing(region)) return state("Not serving", "danger");
   if (region.Severity === "failing") return state("Failing", "danger");
   return nodesOf(region).every((node) => node.state.tone === "ok")
-    ? state("Serving", "ok")
+    ? healthyState(region)
     : state("Degraded", "warning");
+}
+
+/** @param {Region} region */
+function healthyState({ Witness }) {
+  return state(Witness ? "Voting" : "Serving", "ok");
+}
+
+/**
+ * Says who serves a region's callers, unless the region does so itself.
+ * @param {Region} region
+ */
+export function callersNote({ Witness, StandIn }) {
+  if (Witness) return "Witness, serves no callers";
+  if (!StandIn) return undefined;
+  return StandIn.Serving ? `${StandIn.Region} stands in` : `${StandIn.Region} can stand in`;
 }
 
 /**
@@ -107,7 +122,7 @@ export function nodesOf(region) {
     id: status.NodeId,
     address: members.find((member) => member.NodeId === status.NodeId)?.RaftAddress,
     status,
-    state: nodeState(status),
+    state: nodeState(status, region),
   }));
   const down = state("Unreachable", "danger");
   const silent = members
@@ -122,10 +137,13 @@ export function nodesOf(region) {
   return [...[...responding, ...silent].sort((a, b) => a.id - b.id), ...unnamed];
 }
 
-/** @param {NodeStatus} node */
-function nodeState(node) {
+/**
+ * @param {NodeStatus} node
+ * @param {Region} region
+ */
+function nodeState(node, region) {
   if (node.Role === "sealed") return state("Sealed", "danger");
-  return node.NotServingReason ? state("Not serving", "warning") : state("Serving", "ok");
+  return node.NotServingReason ? state("Not serving", "warning") : healthyState(region);
 }
 
 /**
@@ -136,12 +154,16 @@ export function linkOf(from, to) {
   return from.Layout.Links.find((link) => link.Region === to);
 }
 
-/** @param {Link} link */
-export function linkState(link) {
+/**
+ * @param {Link} link
+ * @param {Region[]} ends The two regions. Nothing is replicated to or from a witness.
+ */
+export function linkState(link, ends) {
   if (link.SplitBrain) return state("Split brain", "danger");
   if (link.State === "silent") return state("No contact", link.Lost ? "warning" : "danger");
   if (link.State === "faulty") return state("Failing", "warning");
   if (link.State === "unknown" || link.LagMs === undefined) return state("Unknown", "neutral");
+  if (ends.some((region) => region.Witness)) return state("Connected", "ok");
   if (link.LagMs === 0) return state("In sync", "ok");
   return state(`Lag ${shortDuration(link.LagMs / 1000)}`, link.LagMs > LAG_WARNING_MS ? "warning" : "info");
 }
@@ -157,7 +179,8 @@ export function shortDuration(seconds) {
 }
 
 /** @param {Region} region */
-export function backupView({ Backup, BackupAgeS }) {
+export function backupView({ Backup, BackupAgeS, Witness }) {
+  if (Witness && Backup === "not_configured") return "Not needed";
   const age = `${duration(BackupAgeS ?? 0)} ago`;
   if (Backup === "not_configured") return badge("Not configured", "warning");
   if (Backup === "missing") return badge("None found", "warning");
@@ -191,7 +214,7 @@ export function regionNamed(status, name) {
  * knows the newest resolution, and that the operator's `--context` names.
  * @param {Status} status
  */
-export function servingRegions(status) {
+export function respondingRegions(status) {
   /** @type {(region: Region) => number[]} */
   const rank = (region) => [
     Number(!region.Layout.FailedOver),
@@ -208,12 +231,20 @@ export function servingRegions(status) {
 }
 
 /**
+ * Returns the responding regions that hold keys and accounts, which a witness does not.
+ * @param {Status} status
+ */
+export function servingRegions(status) {
+  return respondingRegions(status).filter((region) => !region.Witness);
+}
+
+/**
  * Returns the named region if it can take calls, or else the best one that can.
  * @param {Status} status
  * @param {string | null} [name]
+ * @param {Region[]} [regions] The candidates, which by default exclude witnesses.
  */
-export function regionToAsk(status, name) {
-  const regions = servingRegions(status);
+export function regionToAsk(status, name, regions = servingRegions(status)) {
   const region = regions.find((candidate) => candidate.Region === name) ?? regions[0];
   if (!region) throw new ApiError("Unavailable", "No region serves requests. The overview shows what to do.");
   return region;
