@@ -5,3 +5,4 @@ mod browser;
 mod keys;
 mod operator;
 mod serving;
+mod stand_in;

@@ -29,7 +29,7 @@ const TIMEOUT_MS: u64 = 30_000;
 const CODE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Returns a browser if script(1) is installed too, which gives the console a terminal.
-fn find_browser(guarantee: &str) -> anyhow::Result<Option<Browser>> {
+pub(super) fn find_browser(guarantee: &str) -> anyhow::Result<Option<Browser>> {
     if std::process::Command::new("script")
         .arg("--version")
         .output()
@@ -50,7 +50,7 @@ fn console_command(cluster: &Cluster) -> Vec<String> {
 }
 
 /// The input that all scenarios need.
-fn input(cluster: &TestCluster) -> anyhow::Result<Value> {
+pub(super) fn input(cluster: &TestCluster) -> anyhow::Result<Value> {
     let console = json!({
         "command": console_command(cluster),
         "config": cluster.kmsctl_config(),
@@ -60,7 +60,7 @@ fn input(cluster: &TestCluster) -> anyhow::Result<Value> {
 }
 
 /// Serves the requests that all scenarios can make.
-fn respond(cluster: &Cluster, request: &Value) -> anyhow::Result<Value> {
+pub(super) fn respond(cluster: &Cluster, request: &Value) -> anyhow::Result<Value> {
     let (action, argument) = request
         .as_object()
         .and_then(|all| all.iter().next())
