@@ -9,6 +9,9 @@ use crate::text::{duration, list};
 use crate::topology::{Link, LinkState, Region, Topology};
 use crate::{Problem, ProblemKind, Reachability};
 
+const WITNESS_EFFECT: &str =
+    "It is a witness, so no call fails. Without its vote, a failover may need break-glass.";
+
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
     let mut problems = access_denied(topology, region);
     let links = topology.links_to(region);
@@ -121,8 +124,14 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let effect = if is_cut_off {
         "It still serves requests, but no peer reaches it, so revocations do not apply there. Repair \
          the network or stop its nodes."
+            .to_owned()
+    } else if topology.is_witness(region) {
+        WITNESS_EFFECT.to_owned()
+    } else if let Some(partner) = serving_stand_in(topology, region) {
+        format!("{partner} serves its callers, who can use protected and replicated keys.")
     } else {
         "Its callers need a stand-in or another region, which serves only protected and replicated keys."
+            .to_owned()
     };
 
     Problem::warning(
@@ -172,12 +181,18 @@ fn peer_link_down(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_
         first.peer.problem.as_deref().unwrap_or("its heartbeats time out"),
     );
     let is_isolated = links.iter().all(|link| link.state == LinkState::Silent);
+    let effect = if topology.is_witness(region) {
+        WITNESS_EFFECT.to_owned()
+    } else {
+        format!(
+            "Encrypt and Decrypt still work. Changes to protected and multi-Region keys can fail or wait, and \
+             changes to accounts and access keys, including revocations, do not reach {name}."
+        )
+    };
+
     let problem = Problem::warning(ProblemKind::PeerLinkDown, region, summary)
         .failing_if(is_isolated)
-        .effect(format!(
-            "Encrypt and Decrypt still work. Changes to multi-Region keys can fail or wait, and changes to \
-             accounts and access keys, including revocations, do not reach {name}."
-        ))
+        .effect(effect)
         .advice(
             "Check the network between the regions and their replication certificates. If the addresses or \
              the replication CA of the region have changed, pair the regions again.",
@@ -243,20 +258,22 @@ fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Lin
     };
     if topology.is_witness(region) {
         return Problem::warning(ProblemKind::RegionUnreachable, region, summary)
-            .effect("It is a witness, so no call fails. Without its vote, a failover may need break-glass.")
+            .effect(WITNESS_EFFECT)
             .advice("Start its nodes, or replace it.");
     }
     let problem = Problem::failing(ProblemKind::RegionUnreachable, region, summary);
     if silence_ms.is_none() {
-        return problem
-            .effect(format!(
+        let effect = match stand_in(topology, region) {
+            Some(_) => outage_effect(topology, region),
+            None => format!(
                 "If the region is down, every request to it fails.{}",
                 still_working(topology, region)
-            ))
-            .advice(
-                "No peer could confirm the outage. Check your network, admin_endpoints in kmsctl.toml, and \
+            ),
+        };
+        return problem.effect(effect).advice(
+            "No peer could confirm the outage. Check your network, admin_endpoints in kmsctl.toml, and \
                  whether kmsd is running on the nodes. If they are only slow, raise --timeout.",
-            );
+        );
     }
     let problem = problem.effect(outage_effect(topology, region));
     suggest_failover(topology, region, links, problem)
@@ -336,8 +353,14 @@ fn suggest_failover(
     let has_majority = (up.len() + 1) * 2 > members.len() + 1;
     if has_majority {
         arguments.extend(["--to", &successor.name]);
+        let advice = match serving_stand_in(topology, region) {
+            Some(_) => {
+                "Bring the region back. Fail over only if such changes cannot wait: a failover cannot be cancelled."
+            }
+            None => "If the region will be back soon, you can wait: a failover cannot be cancelled.",
+        };
         problem
-            .advice("If the region will be back soon, you can wait: a failover cannot be cancelled.")
+            .advice(advice)
             .run("fail over", [topology.command(successor, &arguments)])
     } else {
         arguments.push("--break-glass");
@@ -377,6 +400,12 @@ fn dependents(links: &[Link<'_, '_>]) -> String {
     )
 }
 
+/// The partner that is known to receive the calls for `region`, which must be down.
+pub(super) fn serving_stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<String> {
+    let partner = stand_in(topology, region)?;
+    partner.serving.then_some(partner.region)
+}
+
 /// Describes the effect of a region's outage on its callers.
 pub(super) fn outage_effect(topology: &Topology<'_>, region: &Region<'_>) -> String {
     let name = &region.name;
@@ -391,6 +420,7 @@ pub(super) fn outage_effect(topology: &Topology<'_>, region: &Region<'_>) -> Str
              load balancer sends them there.",
             partner.region
         ),
+        None if topology.is_witness(region) => WITNESS_EFFECT.to_owned(),
         None => format!(
             "Every request to {name} fails.{}",
             still_working(topology, region)

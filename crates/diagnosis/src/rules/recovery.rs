@@ -3,6 +3,7 @@
 use kms_proto::admin::v1::{NodeHealth, RegionStatusResponse};
 use kms_text::{count, plural};
 
+use super::availability::serving_stand_in;
 use crate::text::list;
 use crate::topology::{Link, Region, Topology};
 use crate::{Problem, ProblemKind};
@@ -174,10 +175,17 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         ""
     };
 
+    let callers = match serving_stand_in(topology, region) {
+        Some(partner) => format!(
+            "{partner} serves its callers. Cryptographic requests that reach {name} itself fail with \
+             KeyUnavailableException."
+        ),
+        None => format!("Every cryptographic request to {name} fails with KeyUnavailableException."),
+    };
+
     let problem = |cause: &str| {
         Problem::failing(ProblemKind::Fenced, region, format!("{name} is fenced: {cause}.")).effect(format!(
-            "Every cryptographic request to {name} fails with KeyUnavailableException. You can still \
-             disable keys, revoke grants and block callers there.{identities}"
+            "{callers} You can still disable keys, revoke grants and block callers there.{identities}"
         ))
     };
     match cause {

@@ -1,6 +1,6 @@
 //! A region that serves nothing, or cannot commit changes, is never reported as a mere warning.
 
-use super::{Failing, Kind, US, Warning, World};
+use super::{AP, EU, Failing, Kind, US, Warning, World, diagnose};
 
 #[test]
 fn nodes_without_quorum_outweigh_the_heartbeats_of_peers() {
@@ -22,4 +22,41 @@ fn nodes_that_do_not_serve_are_failing_once_no_majority_serves() {
         }
         world.expect(&[(Kind::NodeNotServing, severity, US)]);
     }
+}
+
+/// The effect and the advice of the first problem of this kind.
+fn explanation(world: &World, kind: Kind) -> String {
+    let problems = diagnose(&world.0).problems;
+    let problem = problems.iter().find(|problem| problem.code == kind).unwrap();
+    format!("{} {}", problem.effect, problem.advice)
+}
+
+#[test]
+fn each_stage_of_an_outage_names_the_serving_stand_in() {
+    let mut world = World::healthy();
+    world.health(EU, |health| {
+        health.stand_in_partners.insert(US.to_owned(), true);
+        health.standing_in_for = vec![US.to_owned()];
+    });
+
+    world.restore(US, "NOT_READMITTED");
+    assert!(explanation(&world, Kind::Fenced).starts_with("eu-west-1 serves its callers"));
+
+    world.kill(US);
+    assert!(explanation(&world, Kind::RegionUnreachable).contains("Fail over only if"));
+
+    world.view(EU, US, |peer| peer.lost = true);
+    assert!(explanation(&world, Kind::FailedOver).starts_with("eu-west-1 serves its callers"));
+}
+
+#[test]
+fn outage_of_a_witness_fails_no_call() {
+    let mut world = World::healthy();
+    world.health(AP, |health| health.witness = true);
+
+    world.silence(US, AP, 250_000);
+    assert!(explanation(&world, Kind::PeerLinkDown).contains("no call fails"));
+
+    world.health(AP, |health| health.has_quorum = false);
+    assert!(explanation(&world, Kind::NoQuorum).contains("no call fails"));
 }
