@@ -241,3 +241,6 @@ pub const GENERATED_USERS_LEVEL: u32 = 13;
 
 /// A revocation survives every failover, return and restore that has a record of it.
 pub const KEPT_REVOCATIONS_LEVEL: u32 = 14;
+
+/// A deleted single-Region key can be recovered from the backup store, and so can be deleted more than once.
+pub const KEY_RECOVERY_LEVEL: u32 = 14;

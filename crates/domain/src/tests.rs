@@ -27,6 +27,7 @@ mod named_rules;
 mod outage;
 mod properties;
 mod proxy_stores;
+mod recovering;
 mod replicating;
 mod request_ids;
 mod resolving;

@@ -8,6 +8,7 @@ pub(super) mod disable_key;
 pub(super) mod enable_key;
 pub(super) mod put_key_policy;
 pub(super) mod record_key_usage;
+pub(super) mod recover_key;
 pub(super) mod schedule_key_deletion;
 pub(super) mod tag_resource;
 pub(super) mod untag_resource;

@@ -1,6 +1,6 @@
 //! The region's backup store, the progress of continuous backup, and the key material that waits for it.
 
-use crate::model::key::KeyName;
+use crate::model::key::{Key, KeyName, Material};
 use crate::vocabulary::{Incarnation, MaterialId, Timestamp};
 
 /// Key material that would be lost with this region's disks. The row is written only while backups are
@@ -61,4 +61,17 @@ pub struct AdoptBackupStore {
     pub store: AdoptedStore,
     /// Replaces the region's list.
     pub settled_histories: Vec<SettledHistory>,
+}
+
+/// Puts a deleted key back, from its last state in the backup store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoverKey {
+    /// The key's row in that state.
+    pub key: Key,
+    /// Its materials, oldest first, under the current wrapping key.
+    pub materials: Vec<Material>,
+    /// The random incarnation of the new copy, if the key is protected.
+    pub incarnation: Incarnation,
+    /// The start of the last destruction that had begun in that state.
+    pub survived_destruction: Option<Timestamp>,
 }

@@ -260,6 +260,10 @@ macro_rules! every_command {
             14 Removes DisableKmipCopy(Box<DisableKmipCopy>) { key, stamp, state } by kmip::disable_copy();
             /// Records the identity of the backup store.
             13 Assists AdoptBackupStore(AdoptBackupStore) { store, settled_histories } by backup::adopt_store();
+            /// Puts a deleted key back, from the backup store.
+            14 Keeps RecoverKey(Box<RecoverKey>) {
+                key, materials, incarnation, survived_destruction
+            } by recover_key::handle();
             /// DisableKey of a linked key in a region with stand-in partners, or a partner's report of one.
             13 Removes DisableLinkedKey(DisableLinkedKey) { key, reported } by disable_key::handle_linked(proposal);
             /// Removes an identity from this region's deny list, and stops enforcing the peers' blocks of it.

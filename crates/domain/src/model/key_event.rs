@@ -28,6 +28,8 @@ pub enum KeyEventKind {
     Synchronized,
     /// The waiting period ended, and the key was destroyed.
     Deleted,
+    /// An operator recovered the deleted key. The event is recorded even if that call was interrupted.
+    Recovered,
     /// This region erased its copy of another region's protected key.
     CopyErased,
 }

@@ -12,6 +12,9 @@ pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> 
             // The owner records the events of a protected key.
             (_, Some(Row::Key(key))) if state.is_partner_copy(key) => return None,
             (Some(Row::Key(key)), None) if state.is_partner_copy(key) => (key.name, KeyEventKind::CopyErased),
+            (None, Some(Row::Key(key))) if matches!(proposal.command, Command::RecoverKey(_)) => {
+                (key.name, KeyEventKind::Recovered)
+            }
             (None, Some(Row::Key(key))) if !is_requested_creation(&proposal.command) => {
                 (key.name, KeyEventKind::Created)
             }

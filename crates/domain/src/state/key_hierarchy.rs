@@ -5,7 +5,7 @@ use crate::model::key_hierarchy::{
     HIERARCHY_ROW, HierarchyEvent, KeyHierarchy, RetiringKey, RootId, RootRotation,
 };
 use crate::model::rows::{HpkeKeyRow, Row, RowChange};
-use crate::vocabulary::WrappingKeyId;
+use crate::vocabulary::{Timestamp, WrappingKeyId};
 use std::sync::Arc;
 
 impl State {
@@ -27,6 +27,13 @@ impl State {
     /// The root key rotation in progress.
     pub fn root_key_rotation(&self) -> Option<&RootRotation> {
         self.key_hierarchy()?.root_rotation.as_ref()
+    }
+
+    /// When the last destruction began, whether or not it is complete.
+    pub fn last_destruction(&self) -> Option<Timestamp> {
+        let row = self.key_hierarchy()?;
+        let running = row.destruction.map(|destruction| destruction.started_at);
+        running.or(row.destroyed_before)
     }
 
     /// The replaced wrapping keys that still have a row, oldest first.

@@ -271,6 +271,27 @@ fn destruction_needs_a_root_key_generated_after_retirement() {
     assert_eq!(region.state.key_hierarchy().unwrap().destruction, None);
 }
 
+#[test]
+fn destruction_makes_only_earlier_deletions_final() {
+    let mut region = region().allowing_recovery();
+    let key = region.create(2);
+    let earlier = region.delete_for_good(key);
+    let survivor = region.create(3);
+
+    region.done(region.next_wrapping_key(true));
+    region.refuses_recovery(&earlier, "deletion final");
+
+    region.done(rewrap(region.rows_with_secrets(), 2));
+    let later = region.delete_for_good(survivor);
+    region.done(step(RetireWrappingKey(1)));
+    region.prepare_root(NEW);
+    region.finish_root(NEW);
+    assert_eq!(region.state.key_hierarchy().unwrap().destruction, None);
+
+    region.refuses_recovery(&earlier, "deletion final");
+    region.run(Command::RecoverKey(later)).unwrap();
+}
+
 /// Later backups may need the new key, so the restored region must not erase it as a cancelled one.
 #[test]
 fn restore_drops_a_root_key_rotation_without_cancelling_it() {

@@ -6,6 +6,7 @@ pub(crate) mod kmip_objects;
 mod kmip_searches;
 pub(crate) mod lost_primary;
 mod protected_keys;
+mod recovered_keys;
 pub(crate) mod reformed_council;
 pub(crate) mod restored_alone;
 pub(crate) mod restored_at_any_step;

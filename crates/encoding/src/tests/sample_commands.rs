@@ -1,7 +1,7 @@
 //! Arbitrary log entries.
 
 use kms_domain::messages::{AnyReceipt, AnyShipment};
-use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore, SettledHistory};
+use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore, RecoverKey, SettledHistory};
 use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
     DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
@@ -34,6 +34,7 @@ sampled! {
     RecordBackupProgress { covered_index, covered_at }
     RequireBackup { required }
     AdoptBackupStore { store, settled_histories }
+    RecoverKey { key, materials, incarnation, survived_destruction }
     AdoptedStore { id, location }
     SettledHistory { incarnation, last_index, is_ancestor }
     RaiseFeatureLevel { level }
@@ -198,7 +199,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 105;
+pub(super) const COMMAND_KINDS: usize = 106;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -308,6 +309,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::DisableKmipCopy(_) => 101,
         Command::RecordDismissal(_) => 102,
         Command::SettleLostRevocation(_) => 104,
+        Command::RecoverKey(_) => 105,
     }
 }
 
@@ -419,6 +421,7 @@ impl Sample for Command {
             101 => Self::DisableKmipCopy(source.draw()),
             102 => Self::RecordDismissal(source.draw()),
             104 => Self::SettleLostRevocation(source.draw()),
+            105 => Self::RecoverKey(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

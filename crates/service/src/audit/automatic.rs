@@ -70,6 +70,7 @@ impl KeyEventRecorder {
             KeyEventKind::Created => "CreateKey",
             KeyEventKind::Synchronized => "SynchronizeMultiRegionKey",
             KeyEventKind::Deleted => "DeleteKey",
+            KeyEventKind::Recovered => "RecoverDeletedKey",
             KeyEventKind::CopyErased => "EraseProtectedCopy",
             KeyEventKind::MaterialExpired(material) => {
                 details["keyMaterialId"] = material.to_string().into();

@@ -100,7 +100,7 @@ fn check_shape(command: &CreateKey, has_store: bool) -> Result<(), KmsError> {
     Ok(())
 }
 
-fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
+pub(super) fn check_quota(state: &State, name: &KeyName) -> Result<(), KmsError> {
     let quota = keys_per_account();
     if state.key_count_of(name.account) >= quota {
         return Err(KmsError::LimitExceeded(format!(
@@ -108,6 +108,12 @@ fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
             name.account
         )));
     }
+    Ok(())
+}
+
+fn check_free(state: &State, name: &KeyName) -> Result<(), KmsError> {
+    check_quota(state, name)?;
+
     // The id of a deleted multi-Region key stays reserved, because old records of it may still be in flight.
     if state.key(name).is_some() || state.tombstone(name).is_some() {
         return Err(KmsError::AlreadyExists(format!(

@@ -2,6 +2,7 @@
 //! only as far as what it acknowledges is still current.
 
 use crate::commands::Outcome;
+use crate::feature_level::KEY_RECOVERY_LEVEL;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::rows::RowKey;
 use crate::multi_region::keys::receipts::apply_record_receipt;
@@ -38,7 +39,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
 
     // The receipt for a report has no stamp. An orphan, whose primary is lost, ships claims instead of records.
     match &receipt.stamp {
-        _ if is_implausible => {}
+        _ if is_implausible || is_for_earlier_deletion(state, receipt) => {}
         _ if is_for_notice => apply_notice_receipt(state, receipt, &mut changes),
         Some(_) if let Some(key) = orphan => {
             apply_claim_receipt(state, region, receipt, key, proposal.time, &mut changes);
@@ -63,4 +64,17 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
         });
     }
     Ok((Reply::AcknowledgementRecorded { settled }, changes))
+}
+
+/// Whether the receipt acknowledges the deletion of a protected key that has been recovered and deleted again
+/// since. The partner may still have the recovered copy.
+fn is_for_earlier_deletion(state: &State, receipt: &Receipt) -> bool {
+    let Some((tombstone, stamp)) = state.tombstone(&receipt.key).zip(receipt.stamp.as_ref()) else {
+        return false;
+    };
+
+    state.has_level(KEY_RECOVERY_LEVEL)
+        && !receipt.key.key_id.is_multi_region()
+        && receipt.incarnation == Incarnation::ALL
+        && *stamp < tombstone.stamp
 }

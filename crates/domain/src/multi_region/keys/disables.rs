@@ -57,7 +57,7 @@ pub(crate) fn lacks_any(state: &State, known: &[SharedDisable], others: &[Shared
 }
 
 /// Keeps each region's newest disable of both lists.
-pub(super) fn merge(state: &State, known: &mut Vec<SharedDisable>, others: &[SharedDisable]) {
+pub(crate) fn merge(state: &State, known: &mut Vec<SharedDisable>, others: &[SharedDisable]) {
     known.extend(others.iter().filter(|other| counts(state, other)).cloned());
     known.sort_by_key(|disable| (disable.region.clone(), Reverse(disable.at)));
     known.dedup_by(|older, newer| older.region == newer.region);

@@ -92,7 +92,9 @@ fn new_replica(state: &State, view: &RecordView<'_>, creation: &ReplicaCreation)
         multi_region: Some(Box::new(MultiRegion {
             role: Role::Replica,
             creating: true,
-            link: record.owner().map(|owner| new_link(state, &view.key, owner)),
+            link: record
+                .owner()
+                .map(|owner| new_link(state, &view.key, owner, record)),
             ..MultiRegion::first(record.stamp.epoch.clone(), view.replica_incarnation)
         })),
         revisions: Revisions::default(),

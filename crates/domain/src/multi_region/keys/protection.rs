@@ -3,9 +3,9 @@
 use super::disables::{lacks_any, merge, new_disable};
 use super::linking::follow_aliases;
 use super::replica_set::first_primary;
-use crate::feature_level::PROTECTION_LEVEL;
+use crate::feature_level::{KEY_RECOVERY_LEVEL, PROTECTION_LEVEL};
 use crate::model::key::{Deletion, Key, KeyName};
-use crate::model::multi_region::{Link, Linked};
+use crate::model::multi_region::{Link, Linked, SharedRecord, Tombstone};
 use crate::model::protection::ProtectedSettings;
 use crate::model::rows::Region;
 use crate::vocabulary::RegionName;
@@ -50,17 +50,31 @@ pub(crate) fn convert_as_restored(state: &State, region: &Region, held: &Key, ch
 }
 
 /// The link of a copy that a record creates. A key that its owner had deleted returns disabled.
-pub(super) fn new_link(state: &State, name: &KeyName, owner: &RegionName) -> Box<Link> {
+pub(super) fn new_link(
+    state: &State,
+    name: &KeyName,
+    owner: &RegionName,
+    record: &SharedRecord,
+) -> Box<Link> {
     let was_deleted = state.region().is_some_and(|own| own.name == *owner)
-        && state
-            .tombstone(name)
-            .is_some_and(|ended| ended.stamp.epoch.region == *owner);
+        && state.tombstone(name).is_some_and(|ended| {
+            ended.stamp.epoch.region == *owner && !has_returned_since(state, ended, record)
+        });
     Box::new(Link {
         in_force: true,
         owner: Some(owner.clone()),
         disables: Vec::from_iter(was_deleted.then(|| new_disable(owner, &[], state.log_time()))),
         ..Link::default()
     })
+}
+
+/// Whether the record shows that the owner has disabled the key since it wrote this tombstone, as a recovery
+/// does. The owner has then lost the key only through a restore, and must not disable it again.
+fn has_returned_since(state: &State, ended: &Tombstone, record: &SharedRecord) -> bool {
+    let owner = &ended.stamp.epoch.region;
+    let mut disables = record.linked.iter().flat_map(|linked| &linked.disables);
+    state.has_level(KEY_RECOVERY_LEVEL)
+        && disables.any(|disable| disable.region == *owner && disable.at >= ended.deleted_at)
 }
 
 /// Applies the primary's settings. A disable that the primary does not know stays in force.

@@ -1,12 +1,13 @@
 //! Protected accounts under conversion, deletion, failover and restore.
 
 use super::failover::{promote, rotate, run_rounds};
+use super::recovered_keys::recover;
 use super::restored_together::{delete, role};
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
-use kms_domain::model::command::{DeleteAlias, PutKeyPolicy, SetAlias};
+use kms_domain::model::command::{DeleteAlias, PutKeyPolicy, ScheduleKeyDeletion, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{Linked, Role};
 use kms_domain::model::setting::Value;
@@ -17,7 +18,7 @@ use kms_domain::{Command, KeyState, State};
 const POLICY: &str =
     r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kms:Decrypt","Resource":"*"}}"#;
 
-fn installation(seed: u64, regions: usize, witness: Option<usize>) -> World {
+pub(super) fn installation(seed: u64, regions: usize, witness: Option<usize>) -> World {
     let mut world = World::with_witness(seed, regions, NetworkQuality::RELIABLE, Levels::newest(), witness);
     world.form_council();
     world
@@ -36,17 +37,17 @@ fn protected() -> (World, KeyName, [State; 3]) {
     (world, key, [empty, ordinary, converted])
 }
 
-fn states(world: &World, key: &KeyName) -> [Option<KeyState>; 2] {
+pub(super) fn states(world: &World, key: &KeyName) -> [Option<KeyState>; 2] {
     [0, 1].map(|here| Some(world.regions[here].state.key(key)?.state()))
 }
 
-fn pass_a_month(world: &mut World) {
+pub(super) fn pass_a_month(world: &mut World) {
     run_rounds(world);
     world.now_ms += 31 * DAY_MS;
     run_rounds(world);
 }
 
-fn fail_back(world: &mut World) {
+pub(super) fn fail_back(world: &mut World) {
     world.heal(NetworkQuality::RELIABLE);
     world.converge();
     (0..world.regions.len()).for_each(|here| world.give_back(here));
@@ -203,9 +204,50 @@ fn protection_can_be_turned_off_and_on() {
     }
 }
 
-/// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
 #[test]
 fn protected_keys_keep_the_invariants_and_converge() {
+    run_seeds(run_randomly);
+}
+
+#[test]
+fn recovered_keys_keep_the_invariants_and_converge() {
+    let mut recoveries = 0;
+    run_seeds(|world| {
+        run_randomly(world);
+        recoveries += delete_and_recover(world);
+    });
+    assert!(recoveries > 0 || seeds().len() < 10);
+}
+
+/// Tries to delete the keys of a random region and to recover them, despite any faults. Returns the number
+/// of recoveries.
+fn delete_and_recover(world: &mut World) -> usize {
+    let here = world.prng.below(world.regions.len());
+    let keys: Vec<KeyName> = world.regions[here].state.keys().map(|key| key.name).collect();
+    for key in &keys {
+        let deletion = ScheduleKeyDeletion {
+            key: *key,
+            pending_window_days: 7,
+        };
+        drop(world.propose_now(here, Command::ScheduleKeyDeletion(deletion)));
+    }
+
+    world.round();
+    let stored = world.regions[here].state.clone();
+    world.now_ms += 8 * DAY_MS;
+
+    let mut recoveries = 0;
+    for _ in 0..3 {
+        world.round();
+        for key in stored.keys() {
+            recoveries += usize::from(recover(world, here, &key.name, &stored).is_ok());
+        }
+    }
+    recoveries
+}
+
+/// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
+fn run_seeds(mut workload: impl FnMut(&mut World)) {
     for seed in seeds() {
         let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
         let mut world = installation(seed, regions, witness);
@@ -214,7 +256,7 @@ fn protected_keys_keep_the_invariants_and_converge() {
         let mut backups = Vec::new();
         for _ in 0..4 {
             backups.push(world.regions[restored].state.clone());
-            run_randomly(&mut world);
+            workload(&mut world);
         }
         if world.allows_split_brain {
             world.heal(NetworkQuality::RELIABLE);
@@ -222,7 +264,7 @@ fn protected_keys_keep_the_invariants_and_converge() {
         } else if world.prng.chance(70) {
             let backup = world.prng.pick(&backups).unwrap();
             restore(&mut world, restored, backup);
-            (0..2).for_each(|_| run_randomly(&mut world));
+            (0..2).for_each(|_| workload(&mut world));
         }
         world.recover_and_converge(&[restored]);
         for here in world.sites() {
@@ -276,7 +318,7 @@ fn run_randomly(world: &mut World) {
 }
 
 /// Panics unless every site has every key as its owner does, and the owner is the primary.
-fn assert_protected(world: &World) {
+pub(super) fn assert_protected(world: &World) {
     for key in world.regions.iter().flat_map(|region| region.state.keys()) {
         let owner = &world.regions[world.index_of(key.owner().unwrap())].state;
         let own = owner.key(&key.name).unwrap();

@@ -1,7 +1,7 @@
 //! Examples of the commands and rows of keys.
 
 use super::*;
-use kms_domain::model::command::AdoptKey;
+use kms_domain::model::command::{AdoptKey, RecoverKey};
 
 pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
     let key = key();
@@ -63,6 +63,15 @@ pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
                 rotation_period_days: Some(90),
                 replicas: ["eu-west-1".parse().unwrap()].into(),
                 is_replica: true,
+            })),
+        ),
+        (
+            "recover-key",
+            Command::RecoverKey(Box::new(RecoverKey {
+                key: key_row(),
+                materials: vec![material_row()],
+                incarnation: incarnation(),
+                survived_destruction: Some(Timestamp(1_767_225_600_000)),
             })),
         ),
         ("create-key", Command::CreateKey(Box::new(create))),

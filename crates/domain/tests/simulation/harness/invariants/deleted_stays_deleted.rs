@@ -1,7 +1,9 @@
-//! A deleted incarnation of a copy never reappears. A key whose primary was deleted is deleted everywhere,
-//! and never reappears in any region.
+//! A deleted incarnation of a copy never reappears. A multi-Region key whose primary was deleted is deleted
+//! everywhere, and never reappears in any region. A key that an operator recovers is a new incarnation: it is
+//! disabled, has no deletion date, and leaves its tombstone in place and below it.
 
 use super::{AppliedEntry, Invariant, key_changes};
+use kms_domain::Command;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::Role;
 use kms_domain::vocabulary::{Incarnation, RegionName};
@@ -16,6 +18,9 @@ pub(crate) struct DeletedStaysDeleted {
 impl Invariant for DeletedStaysDeleted {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         let here = &entry.here.name;
+        if matches!(entry.proposal.command, Command::RecoverKey(_)) {
+            check_recovery(entry)?;
+        }
         if entry.here.restored {
             return Ok(());
         }
@@ -48,4 +53,17 @@ impl Invariant for DeletedStaysDeleted {
         }
         Ok(())
     }
+}
+
+fn check_recovery(entry: &AppliedEntry<'_>) -> Result<(), String> {
+    for key in key_changes(entry).filter_map(|(_, after)| after) {
+        let tombstone = entry.here.state.tombstone(&key.name);
+        let is_new = tombstone
+            .zip(key.multi_region.as_deref())
+            .is_none_or(|(ended, copy)| ended.stamp < copy.stamp() && !ended.covers(copy.incarnation));
+        if !is_new || key.enabled || key.deletion.is_some() {
+            return Err(format!("{} did not return as a new, disabled key", key.name));
+        }
+    }
+    Ok(())
 }
