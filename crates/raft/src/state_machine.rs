@@ -168,15 +168,17 @@ impl StateMachine {
                     let text = format!("log entry {index} cannot be applied, so this node stops: {error}");
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
-                if !proposal.command.is_bookkeeping() {
-                    self.last_change_index = index;
-                }
 
                 let applied = self.state.apply(index, &proposal);
                 check_level_supported(&self.state, self.feature_level).map_err(unsupported_level)?;
                 self.hash_and_encode_changes(&applied.changes, &mut unwritten.changes);
 
                 let events = key_events(&self.state, &proposal, &applied.changes);
+                // A pulse that deletes a key or its material is a change, and must be archived promptly.
+                if !proposal.command.is_bookkeeping() || !events.is_empty() {
+                    self.last_change_index = index;
+                }
+
                 unwritten
                     .events
                     .extend(events.into_iter().map(|event| (index, event)));

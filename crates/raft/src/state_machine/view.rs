@@ -13,7 +13,8 @@ pub struct View {
     pub applied: Option<AppliedId>,
     /// The index of that term's first entry, if this node has applied it since startup.
     pub term_began_at: Option<u64>,
-    /// An index after which all applied entries were blank or [bookkeeping](kms_domain::Command::is_bookkeeping).
+    /// An index after which all applied entries were blank, or
+    /// [bookkeeping](kms_domain::Command::is_bookkeeping) that deleted no key or material.
     pub last_change_index: u64,
     /// The hash over all rows. Equal on all nodes that have applied the same entry.
     pub hash: StateHash,
