@@ -157,6 +157,45 @@ impl Keyring {
             .collect()
     }
 
+    /// Wraps a material of `stored`, an earlier state that `source` opens, under the current wrapping key.
+    ///
+    /// # Errors
+    /// As [`Keyring::unwrap_material`].
+    pub fn rewrap_from(
+        &self,
+        state: &State,
+        source: &Self,
+        stored: &State,
+        row: &Material,
+    ) -> Result<WrappedMaterial, OperationError> {
+        let (key, _) = stored.existing_key(&row.key)?;
+        let secret = source.unwrap_opaque_material(stored, key, row)?;
+        self.wrap_opaque_material(
+            state,
+            key.name,
+            row.material_id,
+            key.spec,
+            key.origin,
+            secret.expose(),
+        )
+    }
+
+    /// Whether `stored`, which `source` opens, stems from the same bootstrap as `state`. Only then does it
+    /// have the same MAC keys, which outlive every rotation and restore.
+    ///
+    /// # Errors
+    /// If the MAC keys of either state cannot be unwrapped.
+    pub fn is_same_installation(
+        &self,
+        state: &State,
+        source: &Self,
+        stored: &State,
+    ) -> Result<bool, OperationError> {
+        let own = self.mac_keys(state)?;
+        let other = source.mac_keys(stored)?;
+        Ok(own.ct_eq(&other))
+    }
+
     fn wrap_in(
         &self,
         state: &State,

@@ -7,6 +7,7 @@ mod background;
 mod contents;
 mod coverage;
 mod create;
+mod deleted_keys;
 mod findings;
 mod inspection;
 mod later_changes;
@@ -24,6 +25,7 @@ mod survivor;
 
 pub use contents::{Contents, ContentsError, SealSource, is_standalone, read_backup, seals_in};
 pub use create::BackupCreator;
+pub use deleted_keys::{DeletedKey, EarlierSeal};
 pub use losses::{Comparison, Loss, compare_with_store};
 pub use manager::Backups;
 pub use ownership::Adoption;

@@ -85,6 +85,13 @@ impl MacKeys {
         })
     }
 
+    /// Compares all keys in constant time.
+    pub fn ct_eq(&self, other: &Self) -> bool {
+        self.markers.ct_eq(&other.markers)
+            & self.import_tokens.ct_eq(&other.import_tokens)
+            & self.block_copies.ct_eq(&other.block_copies)
+    }
+
     /// The key of pagination markers and grant tokens.
     pub fn markers(&self) -> &[u8; 32] {
         self.markers.expose()

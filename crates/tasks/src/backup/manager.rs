@@ -5,6 +5,7 @@
 
 use super::contents::{carries, is_standalone};
 use super::coverage::Examined;
+use super::deleted_keys::RunningSearch;
 use super::findings::{Cause, Findings, lock};
 use super::schedule::{self, POLL_INTERVAL};
 use super::{
@@ -77,6 +78,7 @@ pub struct Backups {
     keep: usize,
     pub(super) findings: Findings,
     pub(super) memory: Mutex<Memory>,
+    pub(super) key_search: RunningSearch,
     /// The time of the newest backup that the node knows of.
     pub(super) newest: watch::Sender<Option<Timestamp>>,
     /// Held while a backup is written.
@@ -107,6 +109,7 @@ impl Backups {
             keep: backup.keep,
             findings: Findings::default(),
             memory: Mutex::default(),
+            key_search: Mutex::default(),
             newest: watch::Sender::new(None),
             writing: tokio::sync::Mutex::new(()),
             examining: tokio::sync::Mutex::new(()),

@@ -1,6 +1,7 @@
 //! Replays the archived log on top of a backup, to its end or to a point in time.
 
 use super::contents::{Contents, ContentsError, Origin};
+use super::deleted_keys::trace::KeyTrace;
 use super::store::{BackupStore, SEGMENTS_PER_PAGE_MAX, Segment, timestamp};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
@@ -108,6 +109,7 @@ async fn replay_log(
         current: &mut contents.replay,
         until,
         stopped: None,
+        trace: None,
         verified: (base_index, made_at),
     };
     replayer.stop_before(base_index + 1, None);
@@ -164,6 +166,29 @@ async fn replay_log(
     })
 }
 
+/// Replays the segments that follow a backup for as long as `trace` needs them. Returns the reason if one of
+/// them is missing or damaged. Discard the state in `contents` afterwards.
+pub(super) async fn trace_key(
+    store: &BackupStore,
+    contents: &mut Contents,
+    trace: &mut KeyTrace,
+) -> Result<Option<String>, ContentsError> {
+    let Some(region) = contents.state().region().cloned() else {
+        return Ok(None);
+    };
+
+    let mut replayer = Replayer {
+        verified: (contents.replay.last.index, timestamp(region.log_time.0)),
+        region,
+        root: contents.keyring.root(),
+        current: &mut contents.replay,
+        until: None,
+        stopped: None,
+        trace: Some(trace),
+    };
+    Box::pin(replayer.apply_all(store)).await
+}
+
 struct Replayer<'a> {
     /// The region in the backup, whose key must have signed every segment.
     region: Arc<Region>,
@@ -173,6 +198,8 @@ struct Replayer<'a> {
     until: Option<Until>,
     /// The state at `until`.
     stopped: Option<Replay>,
+    /// Receives every state, in a search for a deleted key.
+    trace: Option<&'a mut KeyTrace>,
     /// The last index and the time of the last file that passed all checks.
     verified: (u64, Timestamp),
 }
@@ -212,6 +239,13 @@ impl Replayer<'_> {
                         Some(Damage::Io(_)) => Err(ContentsError::Refused(reason)),
                         _ => Ok(Some(reason)),
                     };
+                }
+
+                if let Some(trace) = &mut self.trace {
+                    trace.confirm();
+                    if trace.ends_at(segment.last) {
+                        return Ok(None);
+                    }
                 }
             }
 
@@ -257,6 +291,9 @@ impl Replayer<'_> {
                     ReplayEntry::decode(entry.term, entry.index, Bytes::copy_from_slice(entry.payload))?;
                 self.stop_before(entry.index, decoded.time().map(|time| time.0));
                 self.current.apply(decoded);
+                if let Some(trace) = &mut self.trace {
+                    trace.observe(&self.current.state);
+                }
             }
             Ok(())
         })?;
