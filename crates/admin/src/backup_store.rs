@@ -10,6 +10,7 @@ use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_service::change::AuthorizedChange;
 use kms_tasks::backup::{Backup, Backups, History, Relation, StoreError};
+use std::sync::Arc;
 
 /// The most backups of one history in a response.
 const LISTED_BACKUPS_MAX: usize = 1_000;
@@ -92,8 +93,8 @@ impl AdminCall {
         Ok(response)
     }
 
-    fn configured_backups(&self) -> Result<&Backups, KmsError> {
-        self.backups.as_deref().ok_or_else(|| {
+    pub(crate) fn configured_backups(&self) -> Result<&Arc<Backups>, KmsError> {
+        self.backups.as_ref().ok_or_else(|| {
             KmsError::UnsupportedOperation(format!(
                 "node {} has no [backup] section in its configuration",
                 self.config.node_id

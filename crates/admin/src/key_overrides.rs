@@ -67,12 +67,7 @@ impl AdminCall {
             account: arn.account,
             key_id: arn.key_id,
         };
-        if !(1..=REASON_CHARS_MAX).contains(&reason.trim().chars().count()) {
-            let text = format!(
-                "reason: must have 1 to {REASON_CHARS_MAX} characters; it is written to the audit trail"
-            );
-            return Err(KmsError::Validation(text).into());
-        }
+        check_reason(reason)?;
 
         let decide = |allowed: &Authorized| {
             let region = allowed.state().region().map(|region| &region.name);
@@ -88,4 +83,13 @@ impl AdminCall {
         };
         self.change(request, decide).await.map(drop)
     }
+}
+
+pub(crate) fn check_reason(reason: &str) -> Result<(), OperationError> {
+    if !(1..=REASON_CHARS_MAX).contains(&reason.trim().chars().count()) {
+        let text =
+            format!("reason: must have 1 to {REASON_CHARS_MAX} characters; it is written to the audit trail");
+        return Err(KmsError::Validation(text).into());
+    }
+    Ok(())
 }

@@ -33,6 +33,7 @@ mod membership;
 mod protection;
 mod proxy_stores;
 mod raise_feature_level;
+mod recover_key;
 mod recovery;
 mod region_identity;
 mod region_pairs;

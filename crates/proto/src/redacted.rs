@@ -30,11 +30,12 @@ mod tests {
     use prost_types::field_descriptor_proto::Type;
 
     /// The names and types of secret fields in the public APIs.
-    const SECRET: [(&str, Type); 11] = [
+    const SECRET: [(&str, Type); 12] = [
         ("shares", Type::String),
         ("passphrase", Type::String),
         ("json", Type::String),
         ("material", Type::Bytes),
+        ("root_key_file", Type::Bytes),
         ("plaintext", Type::Bytes),
         ("private_key_plaintext", Type::Bytes),
         ("message", Type::Bytes),

@@ -156,6 +156,7 @@ rules! {
     LinkKey: Operator, subjects::link_key;
     OfferKey: Operator, subjects::offer_key;
     PairRegion: Operator, subjects::pair_region;
+    RecoverKey: Operator, subjects::recover_key;
     RecoverKmipObject: Operator, subjects::recover_kmip_object;
     RemakeReplicas: Operator, subjects::remake_replicas;
     RemoveSeal: Operator, |call, _| {

@@ -79,6 +79,19 @@ pub(super) fn add_kmip_device(request: &v1::AddKmipDeviceRequest, _: &State) -> 
     ))
 }
 
+pub(super) fn recover_key(request: &v1::RecoverKeyRequest, _: &State) -> Subject {
+    let v1::RecoverKeyRequest { key_arn, reason, .. } = request;
+    let risk = if request.accept_incomplete {
+        ", even if its last rotations and revocations are missing"
+    } else {
+        ""
+    };
+    only_if(
+        !request.dry_run,
+        format!("Recover the deleted key {key_arn:?}{risk}. Reason: {reason:?}."),
+    )
+}
+
 pub(super) fn recover_kmip_object(request: &v1::RecoverKmipObjectRequest, _: &State) -> Subject {
     let v1::RecoverKmipObjectRequest { id, activate } = request;
     let activation = if *activate {

@@ -177,6 +177,7 @@ impl Admin for Service {
         install_revocation_lists: admin::InstallRevocationListsRequest => admin::InstallRevocationListsResponse,
         store_backup: admin::StoreBackupRequest => admin::StoreBackupResponse,
         adopt_backup_store: admin::AdoptBackupStoreRequest => admin::AdoptBackupStoreResponse,
+        recover_key: admin::RecoverKeyRequest => admin::RecoverKeyResponse,
         list_backups: admin::ListBackupsRequest => admin::ListBackupsResponse,
         adopt_keys: admin::AdoptKeysRequest => admin::AdoptKeysResponse,
         list_adopted_keys: admin::ListAdoptedKeysRequest => admin::ListAdoptedKeysResponse,

@@ -297,6 +297,8 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         PairRegion: PairRegionRequest { identity: peer(2) };
         AddKmipDevice: AddKmipDeviceRequest { fingerprint: "a".into() };
         AddKmipDevice: AddKmipDeviceRequest { fingerprint: "b".into() };
+        RecoverKey: RecoverKeyRequest {};
+        RecoverKey: RecoverKeyRequest { accept_incomplete: true };
         RecoverKmipObject: RecoverKmipObjectRequest {};
         RecoverKmipObject: RecoverKmipObjectRequest { activate: true };
         RemakeReplicas: RemakeReplicasRequest {};
@@ -331,6 +333,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         DismissFromCouncil: DismissFromCouncilRequest { break_glass: Some(String::new()) };
         LinkKey: LinkKeyRequest { unlink: true };
         PromoteAfterLoss: PromoteAfterLossRequest { lost: vec!["eu-west-1".into()] };
+        RecoverKey: RecoverKeyRequest { dry_run: true };
         RemoveSeal: RemoveSealRequest { dry_run: true };
         AdoptBackupStore: AdoptBackupStoreRequest {};
         RequireBackup: RequireBackupRequest { required: true };

@@ -1,5 +1,6 @@
-//! `kmsctl backup`: creates, verifies and requires backups.
+//! `kmsctl backup`: creates, verifies and requires backups, and recovers keys from them.
 
+mod recover_key;
 mod store;
 
 use std::fs::File;
@@ -55,6 +56,8 @@ may have keys that the region lacks. If no node runs, use `kmsd list-backups`.")
     List,
     /// Make the configured folder or bucket the region's backup store, after you have moved or emptied it
     Adopt(store::Adopt),
+    /// Bring back a deleted key from the backup store, while the region keeps serving requests
+    RecoverKey(recover_key::RecoverKey),
     /// Set whether new key material is used only once the backup store or another region has it
     #[command(after_help = "\
 With `on`, no key that was ever used is lost with the region's disks. While the store is down, existing keys keep
@@ -113,6 +116,7 @@ impl BackupCommand {
             Self::Create { out: None, .. } => return store(session).await,
             Self::List => return store::list(session).await,
             Self::Adopt(adopt) => return Box::pin(adopt.run(session)).await,
+            Self::RecoverKey(recover) => return Box::pin(recover.run(session)).await,
             Self::Require { setting, yes } => return require(session, setting == "on", *yes).await,
             Self::Verify { backup, object_store } => verify(backup, object_store.as_deref()).await?,
         };

@@ -335,13 +335,17 @@ fn of_passphrase(file: Option<&Path>) -> Result<ConfirmRootKeyRotationRequest, F
     })
 }
 
-fn of_key_file(path: &Path) -> Result<ConfirmRootKeyRotationRequest, Failure> {
+pub(in crate::commands) fn read_key_file(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read =
         std::fs::File::open(path).and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
     read.map_err(Failure::local(format!("cannot read {}", path.display())))?;
+    Ok(bytes)
+}
+
+fn of_key_file(path: &Path) -> Result<ConfirmRootKeyRotationRequest, Failure> {
     Ok(ConfirmRootKeyRotationRequest {
-        root_key_file: Some(bytes),
+        root_key_file: Some(read_key_file(path)?),
         ..Default::default()
     })
 }

@@ -44,6 +44,18 @@ impl SecretArgs {
     }
 }
 
+/// Reads the secret in these files, if any are given. It never prompts.
+pub(in crate::commands) fn read_given(
+    share_files: &[PathBuf],
+    passphrase_file: Option<&Path>,
+) -> Result<Option<SealSecret>, Failure> {
+    let given = SecretArgs {
+        share_files: share_files.to_vec(),
+        passphrase_file: passphrase_file.map(Path::to_owned),
+    };
+    given.provider().map(|provider| given.read(provider)).transpose()
+}
+
 /// Reads a complete set of shares from `files`, or from a prompt if there are none.
 pub(super) fn read_shares(files: &[PathBuf]) -> Result<SealSecret, Failure> {
     let shares = input::read_shares(files).map_err(unusable)?;
