@@ -2,6 +2,7 @@
 
 mod abandonment;
 mod backups;
+mod deleted_key;
 mod dry_runs;
 mod every_revocation;
 mod failover;

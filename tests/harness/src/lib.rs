@@ -52,6 +52,7 @@ pub mod calls;
 pub mod canaries;
 pub mod continuous_backup;
 pub mod crypto_calls;
+pub mod deleted_keys;
 pub mod disk_filling;
 pub mod documented_commands;
 pub mod every_operation;

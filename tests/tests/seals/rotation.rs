@@ -1,5 +1,6 @@
 //! Rotation of the wrapping key and the root key, and destruction of deleted key material.
 
+mod deleted_keys;
 mod destruction;
 mod disk_search;
 mod hsm;
@@ -11,7 +12,6 @@ use aws_credential_types::Credentials;
 use kms_harness::aws_client::AwsClient;
 use kms_harness::calls::{CALL, SETTLED};
 use kms_harness::cluster::Cluster;
-use kms_harness::faults::move_clock;
 use kms_harness::imports::prepare_import;
 use kms_harness::ledger::within;
 use kms_harness::replacement::wait_for_leader;
@@ -52,19 +52,7 @@ async fn keys(cluster: &Cluster) -> anyhow::Result<KeyHierarchy> {
 
 /// Moves all clocks, and waits until the region's time has followed.
 async fn move_clocks(cluster: &Cluster, offset_ms: i64) -> anyhow::Result<()> {
-    let target = jiff::Timestamp::now().as_second() + offset_ms / 1_000 - 60;
-    for node in cluster.nodes() {
-        move_clock(cluster, &node, offset_ms)?;
-    }
-    until("the region's time to follow its clocks", SETTLED, || async {
-        let time = cluster
-            .status(&wait_for_leader(cluster, REGION).await?)
-            .await?
-            .log_time;
-        ensure!(time.unwrap_or_default().seconds > target, "it is {time:?}");
-        Ok(())
-    })
-    .await
+    kms_harness::deleted_keys::move_clocks(cluster, REGION, offset_ms).await
 }
 
 /// Starts a session of the greatest length.
