@@ -23,6 +23,7 @@ mod read;
 mod read_queue;
 mod root_key;
 mod snapshot_now;
+mod snapshot_repair;
 mod stalls;
 mod start;
 mod status;

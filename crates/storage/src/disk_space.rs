@@ -62,6 +62,10 @@ pub trait DiskCalls: Debug + Send + Sync {
         Ok(())
     }
 
+    /// Drops a synced file from the page cache, so that the next read reaches the disk. Does nothing where
+    /// this is unsupported.
+    fn drop_cache(&self, _file: &File) {}
+
     /// Writes all of `bytes` at `offset`.
     ///
     /// # Errors

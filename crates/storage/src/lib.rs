@@ -35,7 +35,7 @@ pub use image::{
 };
 pub use log::{FatalHook, LogMark, LogOptions, LogRecord, LogStore};
 pub use snapshot::{
-    SNAPSHOT_FORMAT_VERSION, SnapshotChunk, SnapshotInfo, SnapshotOptions, SnapshotReader, SnapshotReceiver,
-    SnapshotRows, SnapshotStore,
+    SNAPSHOT_FORMAT_VERSION, SnapshotChunk, SnapshotHealth, SnapshotInfo, SnapshotOptions, SnapshotReader,
+    SnapshotReceiver, SnapshotRows, SnapshotStore,
 };
 pub use state_hash::StateHash;

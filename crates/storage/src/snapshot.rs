@@ -17,6 +17,7 @@
 //! The functions in this module block on disk I/O, so call them from a blocking thread.
 
 mod build;
+mod check;
 mod frame;
 mod read;
 mod receive;
@@ -28,6 +29,7 @@ use std::{fs, io};
 use bytes::Bytes;
 use prost::Message;
 
+pub use check::SnapshotHealth;
 pub use read::{SnapshotChunk, SnapshotReader, SnapshotRows};
 pub use receive::SnapshotReceiver;
 
@@ -145,6 +147,7 @@ struct Shared {
     options: SnapshotOptions,
     /// Locked during publishing, so that an older snapshot never replaces a newer one.
     current: Mutex<Option<SnapshotInfo>>,
+    checks: Arc<check::Checks>,
 }
 
 impl Shared {
@@ -179,11 +182,15 @@ impl SnapshotStore {
                 log,
                 options,
                 current: Mutex::new(None),
+                checks: Arc::default(),
             }),
         };
         if let Some(info) = current {
             match store.verify(&info) {
-                Ok(()) => *store.lock() = Some(info),
+                Ok(()) => {
+                    store.shared.checks.trust(&store.path_of(&info));
+                    *store.lock() = Some(info);
+                }
                 Err(error) => store.discard_unreadable(&info, error)?,
             }
         }
@@ -216,7 +223,8 @@ impl SnapshotStore {
     /// [`StorageError::Io`], [`StorageError::Corrupt`] or [`StorageError::Tampered`].
     pub fn read_current(&self) -> Result<Option<SnapshotReader>, StorageError> {
         let current = self.lock();
-        current.as_ref().map(|info| self.reader(info)).transpose()
+        let opened = current.as_ref().map(|info| self.reader(info)).transpose();
+        opened.inspect_err(|_| self.shared.checks.request())
     }
 
     /// Builds and publishes a snapshot of `rows`, whose last applied entry is `last`. Returns the current
@@ -293,6 +301,7 @@ impl SnapshotStore {
             .log
             .put_row_blocking(ROW_SNAPSHOT.to_owned(), Some(info.encode()))?;
         *current = Some(info.clone());
+        self.shared.checks.trust(&path);
         self.delete_old(&info);
         tracing::info!(
             index = info.last.index,
@@ -317,6 +326,7 @@ impl SnapshotStore {
             info.clone(),
             self.shared.identity.clone(),
             Arc::clone(&self.shared.cipher),
+            Arc::clone(&self.shared.checks),
         )
     }
 

@@ -3,7 +3,7 @@
 use crate::file_system;
 use kms_storage::{DiskCalls, allocate_by_writing};
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -46,6 +46,12 @@ impl DiskCalls for NodeDisk {
         let signed = |number: u64| i64::try_from(number).map_err(io::Error::other);
         let flags = FallocateFlags::FALLOC_FL_KEEP_SIZE;
         Ok(fallocate(file, flags, signed(offset)?, signed(bytes)?)?)
+    }
+
+    fn drop_cache(&self, file: &File) {
+        if let Err(error) = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED) {
+            tracing::debug!(%error, "cannot drop a file from the page cache");
+        }
     }
 
     /// Injects sync faults. `ENOSPC` imitates a thin volume with a full pool, which accepts a write and then

@@ -34,7 +34,7 @@ pub(super) async fn send(
     timeout: Duration,
 ) -> Result<SnapshotResponse<TypeConfig>, Failed> {
     let SnapshotData::Stored(reader) = snapshot.snapshot else {
-        return Err(failed("only a stored snapshot can be sent"));
+        return Err(failed("this node has no readable snapshot to send"));
     };
     let name = reader.info().name().to_owned();
     let last_log_id = snapshot.meta.last_log_id.as_ref().map(log_id_to_pb);

@@ -42,6 +42,9 @@ pub(crate) enum SnapshotData {
     Nothing,
     /// A durable snapshot on disk.
     Stored(Box<SnapshotReader>),
+    /// The current snapshot, while its file cannot be opened. Returning the error to openraft would stop the
+    /// node, and lose the state from which the file can be rewritten.
+    Unreadable(StorageError),
     /// A completely received snapshot that has not been installed yet.
     Received(Box<SnapshotReceiver>),
 }
@@ -100,14 +103,22 @@ pub(crate) fn open_current(store: &SnapshotStore) -> Result<Option<SnapshotReade
 /// Reads the current snapshot, if there is one.
 pub(crate) async fn current(store: &SnapshotStore) -> io::Result<Option<RaftSnapshot>> {
     let store = store.clone();
-    let Some(reader) = blocking(move || open_current(&store)).await? else {
+    let found = blocking(move || {
+        Ok(match open_current(&store) {
+            Ok(reader) => {
+                reader.map(|reader| (reader.info().clone(), SnapshotData::Stored(Box::new(reader))))
+            }
+            Err(error) => store
+                .current()
+                .map(|info| (info, SnapshotData::Unreadable(error))),
+        })
+    });
+    let Some((info, snapshot)) = found.await? else {
         return Ok(None);
     };
-    let meta = meta_of(reader.info())?;
-    Ok(Some(RaftSnapshot {
-        meta,
-        snapshot: SnapshotData::Stored(Box::new(reader)),
-    }))
+
+    let meta = meta_of(&info)?;
+    Ok(Some(RaftSnapshot { meta, snapshot }))
 }
 
 /// Makes `snapshot` the current durable snapshot of this disk. Blocks on disk I/O.
@@ -116,6 +127,7 @@ pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(
         SnapshotData::Nothing => Err(StorageError::Corrupt(
             "cannot install an empty snapshot".to_owned(),
         )),
+        SnapshotData::Unreadable(error) => Err(error),
         SnapshotData::Received(receiver) => receiver.finish().map(drop),
         SnapshotData::Stored(reader) if store.current().as_ref() == Some(reader.info()) => Ok(()),
         // The snapshot belongs to another store. Copy it as if it had been received.

@@ -1,5 +1,8 @@
 //! A node that is behind the purged log catches up through a snapshot.
 
+use std::fs;
+use std::os::unix::fs::FileExt;
+
 use super::proposals::{create_key, pulse, write};
 use super::region::TestRegion;
 use super::timing::{long_deadline, long_timeouts, until};
@@ -58,4 +61,46 @@ async fn triggered_snapshot_purges_the_log() {
     let status = region.node(leader).status();
     assert!(status.snapshot_index >= Some(written), "{status:?}");
     assert!(status.purged_index >= Some(written), "{status:?}");
+}
+
+/// The leader cannot open a snapshot with a damaged header, and cannot finish sending one with damaged rows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_catches_up_although_the_snapshot_was_damaged() {
+    for offset in [0, 6_000] {
+        let mut region = TestRegion::of(3).await;
+        let leader = region.leader().await;
+        let away = region.follower().await;
+        region.kill(away).await;
+
+        let node = region.node(leader);
+        let mut written = 0;
+        for number in 1..=60 {
+            written = write(&node, &create_key(number)).await.log_index;
+        }
+        node.trigger_snapshot(long_deadline()).await.unwrap();
+        until("the leader's log is purged", || {
+            (node.status().purged_index >= Some(written)).then_some(())
+        })
+        .await;
+
+        for entry in fs::read_dir(node.disk().snapshot_folder()).unwrap() {
+            let file = fs::File::options()
+                .write(true)
+                .open(entry.unwrap().path())
+                .unwrap();
+            assert!(file.metadata().unwrap().len() > offset + 64);
+            file.write_all_at(&[0; 64], offset).unwrap();
+        }
+        region.start(away).await;
+        region.converge(written).await;
+
+        until("the snapshot is rewritten", || {
+            let health = node.snapshot_health();
+            (health.times_damaged == 1 && health.damage.is_none()).then_some(())
+        })
+        .await;
+        drop(node);
+        let restarted = region.restart(leader).await;
+        assert_eq!(restarted.view().state.key_count(), 60);
+    }
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+use super::check::Checks;
 use super::frame::{self, FRAME_HEADER_BYTES, Header, Kind, MAGIC, PREAMBLE_BYTES, Trailer};
 use super::{SNAPSHOT_FORMAT_VERSION, SnapshotInfo};
 use crate::disk::FolderOwner;
@@ -46,6 +47,7 @@ pub struct SnapshotReader {
     identity: FolderOwner,
     cipher: Arc<StorageCipher>,
     offsets: Vec<u64>,
+    checks: Arc<Checks>,
 }
 
 impl SnapshotReader {
@@ -55,6 +57,7 @@ impl SnapshotReader {
         info: SnapshotInfo,
         identity: FolderOwner,
         cipher: Arc<StorageCipher>,
+        checks: Arc<Checks>,
     ) -> Result<Self, StorageError> {
         let cannot = || StorageError::io(format!("cannot read {}", path.display()));
         let file = File::open(path).map_err(cannot())?;
@@ -85,6 +88,7 @@ impl SnapshotReader {
             identity,
             cipher,
             offsets,
+            checks,
         };
         reader.check_header()?;
         Ok(reader)
@@ -118,7 +122,8 @@ impl SnapshotReader {
     /// [`StorageError::Corrupt`] (also if the chunk does not exist), [`StorageError::Tampered`] or
     /// [`StorageError::Io`].
     pub fn chunk(&mut self, number: u64) -> Result<SnapshotChunk, StorageError> {
-        let bytes = Bytes::from(self.frame(number)?);
+        let frame = self.frame(number);
+        let bytes = Bytes::from(frame.inspect_err(|_| self.checks.request())?);
         let checksum = SnapshotChunk::checksum_of(&bytes);
         Ok(SnapshotChunk {
             number,

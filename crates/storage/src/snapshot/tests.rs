@@ -1,3 +1,5 @@
+mod checks;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
