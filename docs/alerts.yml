@@ -118,6 +118,13 @@ groups:
         annotations:
           summary: "The nodes of {{ $labels.region }} run different versions."
           runbook: "Finish the rolling upgrade: docs/operations/upgrades.md."
+      - alert: KmsSnapshotDamaged
+        expr: kms_snapshot_damaged == 1 or increase(kms_snapshot_failures_total[1h]) > 0
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "The snapshot of {{ $labels.instance }} is unreadable, or was in the last hour."
+          runbook: "Do not restart the node while `kmsctl status` reports it. Then check the disk: docs/operations/monitoring.md."
       - alert: KmsRestartWouldFail
         expr: kms_restart_problems > 0
         for: 5m

@@ -86,6 +86,8 @@ catalog! {
     AuditFailing = "audit_failing", "kms_audit_refuses_calls", "KmsAuditRefusesCalls", "operations/audit";
     /// A node's data disk has only its reserved space left.
     DiskFull = "disk_full", "kms_disk_changes_refused", "KmsDiskFull", "operations/monitoring";
+    /// A node cannot read its snapshot, and has not replaced it yet.
+    SnapshotDamaged = "snapshot_damaged", "kms_snapshot_damaged", "KmsSnapshotDamaged", "operations/monitoring";
     /// The leader's entries do not reach nodes that respond.
     LogStalled = "log_stalled", "kms_raft_stalled", "KmsLogStalled", "operations/monitoring";
     /// A node of a region that has quorum does not respond.

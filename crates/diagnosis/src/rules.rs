@@ -7,6 +7,7 @@ mod backup_checks;
 mod backups;
 mod balancers;
 mod certificates;
+mod files;
 mod identities;
 mod key_stores;
 mod kmip;
@@ -36,6 +37,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
     for region in &topology.regions {
         problems.extend(availability::check(topology, region));
         problems.extend(nodes::check(topology, region));
+        problems.extend(files::check(region));
         problems.extend(certificates::check(topology, region));
         problems.extend(backups::check(topology, region));
         problems.extend(object_stores::check(region));

@@ -4,6 +4,7 @@ mod answers;
 mod availability;
 mod backups;
 mod failover;
+mod files;
 mod identities;
 mod kmip;
 mod seals;

@@ -38,6 +38,7 @@ impl AdminCall {
                 .and_then(|time| self.clock.remaining_hold(time, now))
                 .map(milliseconds),
             restart_problems,
+            snapshot_damage: self.raft.snapshot_health().damage,
             unprotected_keys: self
                 .config
                 .stand_in

@@ -25,7 +25,6 @@ const RULES: &[Rule] = &[
     log_stalled,
     node_down,
     node_not_serving,
-    restart_would_fail,
     disk_full,
     disk_low,
     audit_failing,
@@ -41,7 +40,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
 }
 
 /// The ids of the nodes whose health report satisfies `test`; `None` if there are none.
-fn nodes_where(region: &Region<'_>, test: impl Fn(&NodeHealth) -> bool) -> Option<Vec<u64>> {
+pub(super) fn nodes_where(region: &Region<'_>, test: impl Fn(&NodeHealth) -> bool) -> Option<Vec<u64>> {
     let matching = region.node_health().filter(|(_, health)| test(health));
     Some(matching.map(|(id, _)| id).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
 }
@@ -76,7 +75,8 @@ fn log_stalled(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
                 duration(ms / 1_000)
             ));
         }
-        if !health.stalled_members.is_empty() {
+        // A damaged snapshot explains why members do not catch up, and is reported as its own problem.
+        if !health.stalled_members.is_empty() && health.snapshot_damage.is_none() {
             sentences.push(format!(
                 "The log of {name} makes no progress on {}.",
                 nodes(&health.stalled_members)
@@ -138,23 +138,6 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
         .effect(effect)
         .advice("Read the end of the node's log, and start it. If its disk is gone, replace the node.");
     Some(problem.show_nodes(topology, region))
-}
-
-fn restart_would_fail(_: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let ids = nodes_where(region, |health| !health.restart_problems.is_empty())?;
-    let first = region
-        .node_health()
-        .find_map(|(_, health)| health.restart_problems.first())?;
-    let summary = format!(
-        "The files on {} of {} would prevent a restart: {first}.",
-        nodes(&ids),
-        region.name
-    );
-    let problem = Problem::warning(ProblemKind::RestartWouldFail, region, summary)
-        .failing_if(region.every_majority_has(|node| ids.contains(&node.node_id)))
-        .effect("Callers are not affected until such a node stops.")
-        .advice("Do not restart. Install the node's complete folder, and check it with `kmsd check-config --files`.");
-    Some(problem)
 }
 
 fn node_not_serving(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {

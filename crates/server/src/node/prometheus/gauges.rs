@@ -71,6 +71,10 @@ fn read_raft(raft: &Node, status: &NodeStatus, view: &View) {
     gauge!("kms_raft_snapshot_index").set(number(status.snapshot_index.unwrap_or(0)));
     gauge!("kms_raft_purged_index").set(number(status.purged_index.unwrap_or(0)));
     gauge!("kms_snapshot_bytes").set(number(status.snapshot_bytes));
+
+    let snapshot = raft.snapshot_health();
+    gauge!("kms_snapshot_damaged").set(flag(snapshot.damage.is_some()));
+    counter!("kms_snapshot_failures_total").absolute(snapshot.times_damaged);
 }
 
 fn read_rows(state: &State) {
