@@ -131,7 +131,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The files on {{ $labels.instance }} would prevent a restart."
-          runbook: "Run kmsd check-config --files on the node: docs/operations/monitoring.md."
+          runbook: "Do not restart the node. `kmsctl status` names the file: docs/operations/monitoring.md."
       - alert: KmsRevocationMissing
         expr: kms_revoked_serial_numbers{listener!="raft"} < on (job, listener) group_left max by (job, listener) (kms_revoked_serial_numbers)
         for: 5m

@@ -1,6 +1,9 @@
 //! Checks whether a running node's files would start it again.
 
+mod data_files;
+
 use crate::config::Config;
+use data_files::DataFiles;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -29,6 +32,7 @@ impl RestartCheck {
     /// Starts the task, which ends after the handle is dropped.
     pub fn start(config: &Config) -> Self {
         let (sender, latest) = watch::channel((Instant::now(), Vec::new()));
+        let files = Arc::new(DataFiles::new(config.data_dir.clone(), config.audit_folder()));
         let config = Arc::new(config.clone());
         let wanted = Arc::<Notify>::default();
         let handle = Self {
@@ -47,7 +51,10 @@ impl RestartCheck {
             while !sender.is_closed() {
                 let _ = timeout(INTERVAL, wanted.notified()).await;
                 let config = Arc::clone(&config);
-                let check = tokio::task::spawn_blocking(move || config.restart_problems());
+                let files = Arc::clone(&files);
+                let check = tokio::task::spawn_blocking(move || {
+                    [config.restart_problems(), files.problems()].concat()
+                });
                 await_check(check, CHECK_DURATION_MAX, &publish).await;
             }
         });

@@ -2,6 +2,7 @@
 //! and run the commands that it prints. They share clusters between problems to save time.
 
 mod disks;
+mod files;
 mod identities;
 mod key_stores;
 mod nodes;

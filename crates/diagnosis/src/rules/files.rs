@@ -46,6 +46,9 @@ fn restart_would_fail(region: &Region<'_>) -> Option<Problem> {
     let problem = Problem::warning(ProblemKind::RestartWouldFail, region, summary)
         .failing_if(region.every_majority_has(|node| ids.contains(&node.node_id)))
         .effect("Callers are not affected until such a node stops.")
-        .advice("Do not restart. Install the node's complete folder, and check it with `kmsd check-config --files`.");
+        .advice(
+            "Do not restart until this is corrected. For a configuration or a certificate, install the node's \
+             complete folder, and check it with `kmsd check-config --files`.",
+);
     Some(problem)
 }

@@ -4,7 +4,7 @@
 use super::{Config, HttpListener, Mode};
 use crate::previous_kms::PreviousKms;
 use crate::tls::{self, Clients, TlsError, TlsFiles};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The result of checking the configured files.
 #[derive(Debug, Default)]
@@ -19,6 +19,12 @@ pub struct Findings {
 }
 
 impl Config {
+    /// Returns the folder of the audit trail.
+    pub fn audit_folder(&self) -> PathBuf {
+        let configured = self.audit.folder.clone();
+        configured.unwrap_or_else(|| self.data_dir.join("audit"))
+    }
+
     /// Checks the certificates, the PKCS#11 modules and the backup folder.
     pub fn check_files(&self) -> Findings {
         let mut found = self.check_start_files(tls::check);

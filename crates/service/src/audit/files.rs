@@ -10,7 +10,7 @@ use kms_trail::archive::StoredArchive;
 use kms_trail::{Digest, Disk, FormerTrails, Options, Trail};
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// The size of a segment, unless the trail's size limit requires smaller ones.
@@ -55,7 +55,7 @@ impl TrailFiles {
         clock: &Clock,
         calls: impl FnOnce(&Path) -> Arc<dyn DiskCalls>,
     ) -> Result<Self, TrailOpenError> {
-        let folder = folder_of(config);
+        let folder = config.audit_folder();
         let unusable = |error: &dyn std::fmt::Display| TrailOpenError::Unusable(error.to_string());
         let created = std::fs::create_dir_all(&folder);
         created.map_err(|error| unusable(&format!("cannot create {}: {error}", folder.display())))?;
@@ -135,11 +135,6 @@ impl Disk for TrailDisk {
     fn sync(&self, file: &File) -> io::Result<()> {
         self.timer.time(|| self.reserve.sync(file))
     }
-}
-
-pub(super) fn folder_of(config: &Config) -> PathBuf {
-    let configured = config.audit.folder.clone();
-    configured.unwrap_or_else(|| config.data_dir.join("audit"))
 }
 
 /// Returns half of the file system that holds `folder`, or no limit if its size is unknown.

@@ -1,7 +1,6 @@
 //! Starts the audit trail of a restored node. The new trail lists the former members, so that `verify`
 //! reports their trails as lost, and imports any trails found on a surviving disk.
 
-use super::files::folder_of;
 use kms_platform::config::Config;
 use kms_trail::{FormerTrails, Head, Hex, Note, Options, PlainDisk, Trail, node_of};
 use std::io;
@@ -20,7 +19,7 @@ pub async fn begin_after_restore(
     log_index: u64,
     now_ms: u64,
 ) -> io::Result<String> {
-    let folder = folder_of(config);
+    let folder = config.audit_folder();
     let former = FormerTrails::open(&folder)?;
     // A configured folder on another disk may still hold the trail of this machine's former node.
     former.import(&folder, config.node_id)?;
