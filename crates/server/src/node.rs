@@ -35,6 +35,7 @@ use kms_platform::readiness::{Readiness, ReadinessStatus};
 use kms_platform::tls::{ListenerTls, NodeDialler};
 use kms_service::audit::Audit;
 use kms_service::last_uses::PendingUses;
+use kms_service::refused_keys::RefusedKeys;
 use kms_service::usage::KeyUsages;
 use kms_storage::DataFolder;
 use kms_tasks::hierarchy::Hierarchy;
@@ -62,6 +63,8 @@ pub(crate) struct Running {
     pub cache: Arc<MaterialCache>,
     /// Key uses that are not yet recorded in the log.
     pub usage: Arc<KeyUsages>,
+    /// The keys that callers need, but that are pending deletion or lack their material.
+    pub refused_keys: Arc<RefusedKeys>,
     /// Uses of access keys and roles that are not yet recorded in every region.
     pub(crate) pending_uses: Arc<PendingUses>,
     /// The region's scheduled backups, if they are configured.

@@ -75,6 +75,8 @@ impl Service {
 
 /// The scheduling, audit record and metrics of a call in progress. Dropping it records an interruption.
 struct Handling<'a, A: CallAction> {
+    service: &'a Service,
+    action: Action,
     in_progress: Option<InProgress<'a>>,
     recording: Option<Recording<'a, A>>,
     measurement: Measurement<'a, A>,
@@ -99,6 +101,8 @@ impl<'a, A: CallAction> Handling<'a, A> {
         let in_progress = service.scheduler.begin(call);
         give_way(in_progress.as_ref()).await;
         Ok(Self {
+            service,
+            action: call.action.into(),
             in_progress,
             recording,
             measurement,
@@ -124,6 +128,12 @@ impl<'a, A: CallAction> Handling<'a, A> {
 
     /// Counts the call, or for a batch the items in its `groups`.
     fn finish(self, error: Option<&OperationError>, groups: Option<&[ItemGroup]>) {
+        self.service.record_refusal(self.action, error, 1);
+        for group in groups.unwrap_or_default() {
+            self.service
+                .record_refusal(self.action, group.error.as_ref(), group.count);
+        }
+
         match groups {
             Some(groups) => self.measurement.finish_items(groups),
             None => self.measurement.finish(error),

@@ -27,6 +27,7 @@ mod previous_kms;
 mod rates;
 mod read;
 mod ready;
+pub mod refused_keys;
 mod scans;
 pub mod secret_fields;
 pub mod service_keys;
@@ -50,6 +51,7 @@ use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change
 pub use self::conditions::Members;
 use self::fairness::Scheduler;
 use self::rates::Rates;
+use self::refused_keys::RefusedKeys;
 use self::scans::Scans;
 use self::spare_pairs::SparePairs;
 use self::unflushed_uses::UnflushedUses;
@@ -103,6 +105,8 @@ pub struct Service {
     cache: Arc<MaterialCache>,
     /// Key uses that are not yet recorded in the log.
     pub usage: Arc<KeyUsages>,
+    /// The keys that callers need, but that are pending deletion or lack their material.
+    pub refused_keys: Arc<RefusedKeys>,
     pending_uses: Arc<last_uses::PendingUses>,
     /// Queries the other nodes for key uses that are not yet in the log.
     pub unflushed_uses: UnflushedUses,
@@ -152,6 +156,8 @@ pub struct ServiceParts<'a> {
     pub cache: &'a Arc<MaterialCache>,
     /// Key uses that are not yet recorded in the log.
     pub usage: &'a Arc<KeyUsages>,
+    /// The keys that callers need, but that are pending deletion or lack their material.
+    pub refused_keys: &'a Arc<RefusedKeys>,
     /// Uses of access keys and roles that are not yet recorded in every region.
     pub pending_uses: &'a Arc<last_uses::PendingUses>,
     /// The wall clock.
@@ -176,6 +182,7 @@ impl Service {
             key_stores: Arc::clone(parts.key_stores),
             cache: Arc::clone(parts.cache),
             usage: Arc::clone(parts.usage),
+            refused_keys: Arc::clone(parts.refused_keys),
             pending_uses: Arc::clone(parts.pending_uses),
             unflushed_uses: UnflushedUses::new(parts),
             generation: GenerationPools::default(),

@@ -47,6 +47,8 @@ pub(crate) struct Indexes {
     /// The number of copies of each peer's blocks, excluding lifted ones.
     pub(crate) peer_blocks: OrdMap<(IdentityId, RegionName), u64>,
     pub(crate) deadlines: OrdSet<(Timestamp, Deadline)>,
+    /// The expiries of material among `deadlines`, which can also hold a rotation for every key.
+    pub(crate) material_expiries: OrdSet<(Timestamp, Deadline)>,
     pub(crate) deletions_to_start: OrdSet<KeyName>,
     pub(crate) answers_by_age: OrdMap<(Timestamp, u64), Arc<Answer>>,
     pub(crate) answers_by_principal: OrdMap<(Principal, u64), Arc<Answer>>,
@@ -131,6 +133,7 @@ impl Indexes {
                         .insert((row.key, row.sequence), row.material_id);
                 }
                 self.deadlines.extend(expiry_of(row));
+                self.material_expiries.extend(expiry_of(row));
             }
             Row::ImportParameters(row) => drop(self.deadlines.insert(token_expiry_of(row))),
             Row::Alias(row) => self.add_alias(row),
@@ -167,6 +170,7 @@ impl Indexes {
                 self.later_materials.remove(&(row.key, row.sequence));
                 if let Some(deadline) = expiry_of(row) {
                     self.deadlines.remove(&deadline);
+                    self.material_expiries.remove(&deadline);
                 }
             }
             Row::ImportParameters(row) => drop(self.deadlines.remove(&token_expiry_of(row))),

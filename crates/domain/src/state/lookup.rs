@@ -357,6 +357,22 @@ impl State {
             .map(|(_, what)| what)
     }
 
+    /// The expiries of imported material that would make a key unusable, earliest first. A key appears once
+    /// for each such material. Keys that are pending deletion and material that awaits rotation are omitted.
+    pub fn key_expiries(&self) -> impl Iterator<Item = (KeyName, Timestamp)> {
+        self.derived
+            .material_expiries
+            .iter()
+            .filter_map(move |(at, deadline)| {
+                let Deadline::MaterialExpiry(name, material) = deadline else {
+                    return None;
+                };
+                let key = self.key(name)?;
+                let is_needed = key.deletion.is_none() && key.imported_pending() != Some(*material);
+                is_needed.then_some((*name, *at))
+            })
+    }
+
     /// Whether any deadline is after `from` and no later than `to`.
     pub(crate) fn deadline_between(&self, from: Timestamp, to: Timestamp) -> bool {
         let first = match from.0.checked_add(1) {

@@ -109,6 +109,7 @@ fn service(running: &Running) -> Arc<Service> {
         key_stores: &running.key_stores,
         cache: &running.cache,
         usage: &running.usage,
+        refused_keys: &running.refused_keys,
         pending_uses: &running.pending_uses,
         clock: &running.clock,
         audit: &running.audit,

@@ -14,6 +14,7 @@ use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::logging;
 use kms_service::audit::Audit;
+use kms_service::refused_keys::RefusedKeys;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -73,6 +74,7 @@ kms_hsm_worker_starts_total Worker processes that the node has started for an HS
 kms_http_refused_total Requests of AWS clients that were rejected before reaching an operation, by reason.
 kms_identity_rows_used_ratio The share of its lifetime limit that a kind of identity has used, including deleted ones.
 kms_image_rebuilds_total Starts at which the state image was rebuilt from the snapshot and the log.
+kms_key_material_expires_timestamp_seconds Unix time of the earliest expiry of imported material; infinite if there is none.
 kms_key_stores_unavailable Custom key stores with keys that have failed, or that the node cannot use.
 kms_key_usages_dropped_total Key uses that were dropped, and that GetKeyLastUsage will not report.
 kms_keys Keys in the region, in any state.
@@ -95,6 +97,8 @@ kms_partners_unchecked Stand-in partners that may have revocations which this re
 kms_peer_region_clock_offset_seconds How far a peer region's time is ahead of this region's.
 kms_peer_region_silent_seconds Time since a peer region last responded to the node's heartbeats.
 kms_peer_regions Regions that this region is paired with.
+kms_pending_deletion_calls_total Authorized cryptographic calls that were refused because their key is pending deletion.
+kms_pending_deletion_needed_keys Keys that are still pending deletion, and have refused a call on this node.
 kms_previous_kms_calls_total Ciphertexts for a previous KMS, by outcome.
 kms_protection_incomplete 1 if a protected account or a witness is not as configured.
 kms_raft_applied_index Index of the last log entry that the node has applied.
@@ -163,6 +167,7 @@ pub(super) struct MetricSources {
     disk: Arc<DataFolder>,
     clock: Clock,
     audit: Arc<Audit>,
+    refused_keys: Arc<RefusedKeys>,
     readiness: Readiness,
     tls: ListenerTls,
     started_at: Instant,
@@ -179,6 +184,7 @@ impl From<&Running> for MetricSources {
             disk: Arc::clone(&running.disk),
             clock: running.clock.clone(),
             audit: Arc::clone(&running.audit),
+            refused_keys: Arc::clone(&running.refused_keys),
             readiness: running.readiness.clone(),
             tls: running.tls.clone(),
             started_at: running.started_at,

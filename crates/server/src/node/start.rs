@@ -79,6 +79,7 @@ pub(super) async fn start(
             config.limits.material_cache_age(),
         )),
         usage: Arc::default(),
+        refused_keys: Arc::default(),
         pending_uses: Arc::default(),
         backups: Backups::of(&config, creator, dialler),
         store_health: StoreHealth::default(),

@@ -10,6 +10,7 @@ use kms_domain::vocabulary::Timestamp;
 use kms_platform::clock::Clock;
 use kms_raft::{Node, NodeStatus, Role, View};
 use kms_service::audit::Audit;
+use kms_service::refused_keys::{RefusalCause, RefusedKeys};
 use metrics::{counter, gauge};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::collections::BTreeSet;
@@ -32,6 +33,7 @@ pub(super) fn read_gauges(node: &MetricSources) {
 
     let now = node.clock.now();
     read_outbox(&view.state, now);
+    read_key_warnings(&node.refused_keys, &view, now);
     gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
 }
 
@@ -88,6 +90,20 @@ fn read_rows(state: &State) {
     gauge!("kms_disputed_resources").set(number(state.disputed_records(None).count() as u64));
     gauge!("kms_undone_changes").set(number(state.rolled_back_changes().count() as u64));
     gauge!("kms_outbox_rows").set(number(state.outbox_len() as u64));
+}
+
+fn read_key_warnings(refused: &RefusedKeys, view: &View, now: Timestamp) {
+    let needed = refused.current(RefusalCause::Deletion, view, now);
+    gauge!("kms_pending_deletion_needed_keys").set(number(needed.len() as u64));
+    // The counter must exist before the first refusal, or Prometheus would see no increase.
+    counter!("kms_pending_deletion_calls_total").increment(0);
+
+    // The state forgets an expiry once it has passed, so the time of a refusal takes its place.
+    let expired = refused.current(RefusalCause::MissingMaterial, view, now);
+    let next = view.state.key_expiries().next().map(|(_, at)| at);
+    let earliest = expired.iter().map(|refusal| refusal.at).chain(next).min();
+    gauge!("kms_key_material_expires_timestamp_seconds")
+        .set(earliest.map_or(f64::INFINITY, |at| number(at.0) / 1_000.0));
 }
 
 fn read_backup(node: &MetricSources, state: &State) {
