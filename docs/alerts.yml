@@ -388,6 +388,20 @@ groups:
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }}, or its CA, has expired or expires within 30 days."
           runbook: "Run `kmsctl status` to see which, and renew it. No restart is needed: docs/operations/certificates.md."
+      - alert: KmsKeyMaterialExpires
+        expr: min by (region) (kms_key_material_expires_timestamp_seconds) - time() < 14 * 86400
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "Imported key material in {{ $labels.region }} expires within two weeks, or is missing while callers need it."
+          runbook: "`kmsctl status` names the keys. Have their owners import the material again: docs/operations/monitoring.md."
+      - alert: KmsDeletingNeededKey
+        expr: sum by (region) (kms_pending_deletion_calls_total and kms_pending_deletion_needed_keys > 0)
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "Callers in {{ $labels.region }} still need a key that is pending deletion."
+          runbook: "`kmsctl status` names the keys. Find the callers, or have the deletion cancelled: docs/operations/monitoring.md."
       - alert: KmsXksCertificateExpires
         expr: min by (region, store) (kms_xks_certificate_expires_timestamp_seconds) - time() < 14 * 86400
         for: 10m

@@ -1,6 +1,7 @@
 //! RegionStatus: reports the node's own view, without contacting any other node.
 
 mod health;
+mod key_warnings;
 
 pub use health::is_split_brain;
 

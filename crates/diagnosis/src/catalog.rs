@@ -104,6 +104,12 @@ catalog! {
     /// An HSM key that still encrypts has used half of its encryptions.
     HsmKeyNearLimit = "hsm_key_near_limit",
         "kms_hsm_keys_near_limit", "KmsHsmKeyNearLimit", "guides/hsm-key-stores";
+    /// Imported material expires within 14 days, or is missing while callers need it.
+    KeyMaterialExpires = "key_material_expires",
+        "kms_key_material_expires_timestamp_seconds", "KmsKeyMaterialExpires", "operations/monitoring";
+    /// A key has refused an authorized cryptographic call because it is pending deletion.
+    DeletingNeededKey = "deleting_needed_key",
+        "kms_pending_deletion_calls_total", "KmsDeletingNeededKey", "operations/monitoring";
     /// After a failover, no copy of some keys could become primary.
     KeysWithoutPrimary = "keys_without_primary",
         "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/lost-region";

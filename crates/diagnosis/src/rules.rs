@@ -10,6 +10,7 @@ mod certificates;
 mod files;
 mod identities;
 mod key_stores;
+mod keys;
 mod kmip;
 mod migration;
 mod nodes;
@@ -46,6 +47,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(revocations::check(topology, region));
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));
+        problems.extend(keys::check(topology, region));
         problems.extend(kmip::check(topology, region));
         problems.extend(migration::check(topology, region));
         problems.extend(identities::check(region));

@@ -6,6 +6,7 @@ mod backups;
 mod failover;
 mod files;
 mod identities;
+mod keys;
 mod kmip;
 mod seals;
 mod versions;

@@ -172,7 +172,19 @@ pub async fn prepare_import(mut kms: Kms, material: &[u8]) -> anyhow::Result<Imp
         .into_inner()
         .key_metadata
         .context("no metadata")?;
-    let parameters = get_parameters(&mut kms, &key.key_id, "RSAES_OAEP_SHA_256", USUAL_WRAPPING_KEY).await?;
+    import_request_for(&mut kms, &key.key_id, material).await
+}
+
+/// Returns the request that imports symmetric material into an existing key. It needs no other program.
+///
+/// # Errors
+/// If a call fails, or the material cannot be wrapped.
+pub async fn import_request_for(
+    kms: &mut Kms,
+    key_id: &str,
+    material: &[u8],
+) -> anyhow::Result<ImportKeyMaterialRequest> {
+    let parameters = get_parameters(kms, key_id, "RSAES_OAEP_SHA_256", USUAL_WRAPPING_KEY).await?;
     let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&parameters.public_key)?)?;
     let mut wrapped = vec![0; public.ciphertext_size()];
     public.encrypt(&OAEP_SHA256_MGF1SHA256, material, &mut wrapped, None)?;

@@ -226,6 +226,7 @@ async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<
     sites
         .expect((LOST, SUCCESSOR), "Encrypt", encrypt(&own), "DependencyTimeout")
         .await?;
+    reported(&sites.cluster, "deleting_needed_key", &own).await?;
 
     sites.kmsctl(&format!("-c {LOST} accounts unprotect {ACCOUNT} --yes"))?;
     sites

@@ -5,6 +5,7 @@ mod disks;
 mod files;
 mod identities;
 mod key_stores;
+mod keys;
 mod nodes;
 mod regions;
 

@@ -1,5 +1,6 @@
 //! Builds `NodeHealth`, the input of `kmsctl status`.
 
+use super::key_warnings;
 use crate::call::AdminCall;
 use crate::certificates::{expiries, personal_expiries};
 use kms_domain::State;
@@ -39,6 +40,12 @@ impl AdminCall {
                 .map(milliseconds),
             restart_problems,
             snapshot_damage: self.raft.snapshot_health().damage,
+            expiring_keys: key_warnings::expiring(&self.service.refused_keys, view, now),
+            needed_keys_pending_deletion: key_warnings::pending_deletion(
+                &self.service.refused_keys,
+                view,
+                now,
+            ),
             unprotected_keys: self
                 .config
                 .stand_in

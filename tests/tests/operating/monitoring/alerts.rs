@@ -54,6 +54,14 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ),
     ("KmsKeyStoreUnavailable", "kms_key_stores_unavailable 1\n"),
     ("KmsHsmKeyNearLimit", "kms_hsm_keys_near_limit 1\n"),
+    (
+        "KmsKeyMaterialExpires",
+        "kms_key_material_expires_timestamp_seconds 1\n",
+    ),
+    (
+        "KmsDeletingNeededKey",
+        "kms_pending_deletion_calls_total 3\nkms_pending_deletion_needed_keys 1\n",
+    ),
     ("KmsNodeSealed", "kms_sealed{node=\"s\"} 1\n"),
     (
         "KmsSealFailing",
