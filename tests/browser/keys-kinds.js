@@ -77,7 +77,7 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     await control(page, "Key material").fill(material.toString("hex"));
     await page.getByRole("checkbox", { name: "The key material expires" }).check();
     await control(page, "Expiry in your local time").fill(
-      new Date(Date.now() + 30 * 86_400_000).toISOString().slice(0, 16),
+      new Date(Date.now() + 10 * 86_400_000).toISOString().slice(0, 16),
     );
     await clickUntil("Import key material", "General configuration");
     const id = await shownKeyId(page);
@@ -86,6 +86,13 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     await assertNotStored(page, material);
     for (const encoding of ["hex", "base64"])
       assert.ok(!calls.some(({ body }) => body.includes(material.toString(encoding))));
+
+    await visit(page, "#/keys");
+    await see(page, "Expires soon");
+    await check(page, "keys-expiring");
+    await visit(page, `#/keys/${id}`);
+    await see(page, "This key's material expires soon");
+    await check(page, "key-expiring");
 
     await keyAction(page, "Delete key material");
     await page.getByLabel("Type delete to confirm").fill("delete");
@@ -102,6 +109,7 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     });
     await clickUntil("Import key material", "General configuration");
     assert.equal((await aws.kms("Decrypt", { CiphertextBlob })).Plaintext, "aGk=");
+    assert.equal(await page.getByText("expires soon").count(), 0);
 
     await keyAction(page, "Import key material");
     await control(page, "Format").selectOption("base64");

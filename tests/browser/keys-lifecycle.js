@@ -262,6 +262,11 @@ await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws }) =
       [KeyState, Math.round((DeletionDate - Date.now() / 1000) / 86_400)],
       ["PendingDeletion", 7],
     );
+    await see(page, /No caller in this region has been refused/);
+    await assert.rejects(aws.kms("GenerateDataKey", { KeyId: id, KeySpec: "AES_256" }), /pending deletion/);
+    await button(page, "Refresh").click();
+    await see(page, "Callers still need this key");
+    await see(page, /It refused GenerateDataKey for/);
     await check(page, "key-pending-deletion");
     await button(page, "Cancel key deletion").click();
     await check(page, "cancel-deletion");

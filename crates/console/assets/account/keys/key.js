@@ -35,6 +35,7 @@ import {
 } from "./model.js";
 import { KEYS_CRUMB, nameOf, none, regionLink, stateBadge, wideFact } from "./parts.js";
 import { cancelDeletion, deleteMaterial, disableKey, enableKey } from "./state-changes.js";
+import { lossWarning } from "./warnings.js";
 
 /** @typedef {(key: Key, query: URLSearchParams) => Child | Promise<Child>} Tab */
 
@@ -106,6 +107,7 @@ export async function keyPage({ params, query, signal }) {
       ],
     },
     metadata && stateNotice(key, metadata),
+    metadata && lossWarning(key, metadata),
     card(
       { title: "General configuration" },
       metadata && configuration(metadata),

@@ -31,6 +31,7 @@ import {
   STATES,
 } from "./model.js";
 import { none, regionLink, stateBadge } from "./parts.js";
+import { expiryBadge } from "./warnings.js";
 
 const KEY_STATES = [
   "Enabled",
@@ -104,7 +105,9 @@ const COLUMNS = [
     label: "State",
     sort: "KeyState",
     cell: ({ metadata }) =>
-      metadata.error ? errorView(metadata.error, { compact: true }) : stateBadge(metadata.value.KeyState),
+      metadata.error
+        ? errorView(metadata.error, { compact: true })
+        : [stateBadge(metadata.value.KeyState), expiryBadge(metadata.value)],
   },
   {
     label: "Key spec",
