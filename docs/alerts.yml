@@ -306,7 +306,7 @@ groups:
           summary: "{{ $labels.instance }} in {{ $labels.region }} cannot use its object store for {{ $labels.purpose }}."
           runbook: "Existing keys are not affected. `kmsctl status` gives the reason: docs/operations/object-storage.md."
       - alert: KmsBackupsNotConfigured
-        expr: count by (region) (kms_region_fenced) unless count by (region) (kms_backup_age_seconds)
+        expr: count by (region) (kms_region_fenced) unless count by (region) (kms_backup_age_seconds or kms_region_witness == 1)
         for: 1h
         labels: { severity: warning }
         annotations:

@@ -383,6 +383,22 @@ async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
             "{printed}"
         );
     }
+
+    // Only the sites need backups.
+    let status = reported(cluster, "backup_not_configured", LOST)
+        .await?
+        .to_string();
+    assert!(
+        !status.contains(&format!("No node of {WITNESS} is configured")),
+        "{status}"
+    );
+    let metrics = kms_harness::metrics::metrics(cluster, &NodeName::new(WITNESS, 1))?;
+    assert!(
+        metrics
+            .lines()
+            .any(|line| line.starts_with("kms_region_witness") && line.ends_with(" 1"))
+    );
+
     sites.kill(WITNESS)?;
     use_everything("after").await?;
     sites

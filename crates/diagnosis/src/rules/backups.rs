@@ -107,6 +107,8 @@ fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
                   are in no backup are lost.";
     let (kind, summary) = match backup_state(region)? {
         (BackupState::Ok, _) => return None,
+        // A witness has no keys, and is recreated if it loses its disk.
+        (BackupState::NotConfigured, _) if topology.is_witness(region) => return None,
         (BackupState::NotConfigured, _) => {
             let summary = format!("No node of {name} is configured to write backups.");
             let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)

@@ -113,6 +113,7 @@ kms_raft_stalled 1 if the log does not reach responding nodes, or the node recen
 kms_raft_term The node's current Raft term.
 kms_raft_unreachable_members Members of the region that did not respond to this node's latest probe.
 kms_region_fenced 1 if the region was restored or rolled back and may not use its keys yet, else 0.
+kms_region_witness 1 if the region is a witness, else 0.
 kms_replicas_excluded Lagging replicas that an operator has excluded, so that rotations do not wait for them.
 kms_replication_bytes_total Bytes sent to a peer region.
 kms_replication_failures_total Failed calls to a peer region.

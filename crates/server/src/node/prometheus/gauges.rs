@@ -42,6 +42,7 @@ fn read_serving(node: &MetricSources, state: &State) {
     let serving = node.readiness.status() == ReadinessStatus::Serving;
     gauge!("kms_serving").set(flag(serving));
     gauge!("kms_region_fenced").set(flag(state.region().is_some_and(|region| region.fenced)));
+    gauge!("kms_region_witness").set(flag(state.region().is_some_and(|region| region.is_witness)));
     gauge!("kms_uptime_seconds").set(node.started_at.elapsed().as_secs_f64());
 
     let unchecked = node.replication.unchecked_partners(&node.raft.view().state);
