@@ -176,13 +176,17 @@ impl Topology {
         Ok(profiles)
     }
 
-    /// Returns the `HOST:PORT` addresses at which KMIP clients reach each region.
+    /// Returns the `HOST:PORT` addresses at which KMIP clients reach each site.
     ///
     /// # Errors
     /// As [`Topology::nodes`].
     pub fn kmip_endpoints(&self) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
         let mut endpoints: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for node in self.nodes()? {
+        for node in self
+            .nodes()?
+            .into_iter()
+            .filter(|node| !self.is_witness(&node.region))
+        {
             let address = match (self.endpoints.get(&node.region), self.service_host_of(&node)) {
                 (Some(shared), _) => host_and_port(&shared.host(), shared.kmip_port()),
                 (None, Some(service)) => host_and_port(&service, node.port(Listener::Kmip)),
