@@ -13,6 +13,7 @@ mod root_key;
 pub mod seals;
 pub mod signer;
 pub mod topology;
+pub mod witness;
 pub mod write;
 
 pub use root_key::generate_root_key;

@@ -1,6 +1,7 @@
 //! Generates a node's `kmsd.toml`. Its paths are relative to the node's folder.
 
 use crate::topology::{Listener, Node, Topology, merge};
+use crate::witness::restrict;
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 
@@ -22,7 +23,14 @@ pub(crate) fn node_config(
     }
     let mut settings: toml::Table = toml::from_str(&basic)?;
     merge(&mut settings, &overlay);
-    Ok(format!("{HEADER}{}", toml::to_string(&settings)?))
+    if topology.is_witness(&node.region) {
+        settings = restrict(&settings, &topology.own_settings(&node.region, Some(node.id)));
+    }
+    config_text(&settings)
+}
+
+pub(crate) fn config_text(settings: &toml::Table) -> anyhow::Result<String> {
+    Ok(format!("{HEADER}{}", toml::to_string(settings)?))
 }
 
 fn basic_config(

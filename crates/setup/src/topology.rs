@@ -374,8 +374,11 @@ impl Topology {
     }
 
     /// Returns the `[seal]` section of a region's nodes, or `None` if they use a root key file that `kmsctl
-    /// setup` generates.
+    /// setup` generates. A witness never gets the shared section, with which it could open the sites' backups.
     pub fn seal_section(&self, region: &str) -> Option<&toml::Table> {
+        if self.is_witness(region) {
+            return self.region_seal.get(region);
+        }
         self.region_seal.get(region).or(self.seal.as_ref())
     }
 

@@ -25,13 +25,13 @@ use crate::files::{private_folder, read_text, remove_if_present, write_private, 
 use crate::haproxy::haproxy_config;
 use crate::inventory::Profile;
 use crate::kmip::KMIP;
-use crate::node_config::node_config;
 use crate::record::RegionRecord;
 use crate::revocation::entries;
 use crate::root_key::generate_root_key;
 use crate::seals::RegionSeals;
 use crate::signer::{Renewal, Signer, update_file};
 use crate::topology::{Node, Topology};
+use crate::witness::FormerSettings;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -55,6 +55,8 @@ struct Writer<'a> {
     paths: &'a Paths,
     /// The seals of each region, as read before any file was changed.
     seals: BTreeMap<String, RegionSeals>,
+    /// The settings of each witness, read at the same time.
+    witnesses: BTreeMap<String, FormerSettings>,
     written: Vec<PathBuf>,
 }
 
@@ -68,6 +70,7 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         topology,
         paths,
         seals: BTreeMap::new(),
+        witnesses: BTreeMap::new(),
         written: Vec::new(),
     };
 
@@ -79,6 +82,10 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         seals.check_keys_are_unchanged()?;
         writer.seals.insert(region.clone(), seals);
     }
+    for region in topology.witnesses() {
+        let former = FormerSettings::read(topology, &paths.out, region)?;
+        writer.witnesses.insert(region.clone(), former);
+    }
     for node in topology.nodes()? {
         writer.check_config(&node)?;
     }
@@ -89,6 +96,9 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         writer.authority(KMIP)?.revoke(&[], &kmip_list)?;
     }
 
+    for (region, former) in &writer.witnesses {
+        former.record_credentials(topology, &paths.out, region)?;
+    }
     for (region, seals) in &writer.seals {
         seals.update_record(&paths.out, region)?;
     }
@@ -273,11 +283,7 @@ impl Writer<'_> {
 
         match node.pod {
             Some(_) => Ok(()),
-            None => self.write_config(
-                &folder,
-                "kmsd.toml",
-                &node_config(self.topology, node, self.seal_section(&node.region), &with_crl)?,
-            ),
+            None => self.write_config(&folder, "kmsd.toml", &self.config_of(node, &with_crl)?),
         }
     }
 

@@ -103,6 +103,7 @@ impl Setup {
             topology.warnings(),
             seals::former_seals(&topology, &paths.out)?,
             seals::missing_files(&topology, &paths.out, &written),
+            kms_setup::witness::warnings(&topology, &paths.out).map_err(usage)?,
             awaited_requests(&topology, &paths.out),
             leftover_certificates(&topology, &paths).map_err(usage)?,
         ]

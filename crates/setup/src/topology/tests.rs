@@ -244,15 +244,15 @@ fn witness_is_never_a_home_and_shares_no_seal() {
     let text =
         format!("{MINIMAL}[regions.eu-west-1]\n1 = \"b\"\n[regions.arbiter]\nwitness = true\n1 = \"c\"\n");
     assert_eq!(read(&text).unwrap().home_region(), "eu-west-1");
+
+    let sealed = read(&format!("{text}[seal]\nprovider = \"shamir\"\n")).unwrap();
+    assert!(sealed.seal_section("eu-west-1").is_some() && sealed.seal_section("arbiter").is_none());
+
     for (invalid, message) in [
         (format!("home_region = \"arbiter\"\n{text}"), "serves no callers"),
         (
             text.replace("1 = \"b\"", "witness = true\n1 = \"b\""),
             "fewer than half",
-        ),
-        (
-            format!("{text}[seal.hsm]\nprovider = \"pkcs11\"\n"),
-            "[region_seal.arbiter]",
         ),
     ] {
         let error = read(&invalid).unwrap_err();

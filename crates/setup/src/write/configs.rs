@@ -2,7 +2,7 @@
 
 use super::Writer;
 use crate::files::{remove_if_present, write_private, write_public};
-use crate::node_config::node_config;
+use crate::node_config::{config_text, node_config};
 use crate::topology::Node;
 use anyhow::Context;
 use std::path::Path;
@@ -13,16 +13,24 @@ use toml::Table;
 const DEFAULT_CONTEXT: &str = "default_context";
 
 impl Writer<'_> {
+    /// Returns a node's `kmsd.toml`, with the seals and the storage that it keeps from earlier runs.
+    pub(super) fn config_of(&self, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
+        let text = node_config(self.topology, node, self.seal_section(&node.region), with_crl)?;
+        let Some(former) = self.witnesses.get(&node.region) else {
+            return Ok(text);
+        };
+
+        let declared: Table = toml::from_str(&text)?;
+        config_text(&former.complete(self.topology, &node.region, Some(node.id), &declared)?)
+    }
+
     /// Has `kmsd` check a node's configuration, unless it has only the basic settings.
     pub(super) fn check_config(&self, node: &Node) -> anyhow::Result<()> {
         if self.topology.node_overlay(node)?.is_empty() {
             return Ok(());
         }
         let path = self.paths.out.join(".kmsd.toml");
-        write_private(
-            &path,
-            node_config(self.topology, node, self.seal_section(&node.region), &[])?.as_bytes(),
-        )?;
+        write_private(&path, self.config_of(node, &[])?.as_bytes())?;
         let kmsd = &self.paths.kmsd;
         let output = Command::new(kmsd)
             .args(["check-config", "--config"])

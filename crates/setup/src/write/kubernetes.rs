@@ -12,6 +12,7 @@ use super::{DAY, Writer};
 use crate::certificates::Subject;
 use crate::files::{private_folder, write_executable, write_private};
 use crate::topology::{Kubernetes, Listener, Node, Topology, merge};
+use crate::witness::restrict;
 use anyhow::Context;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -179,16 +180,25 @@ impl Writer<'_> {
         }
 
         merge(&mut config, &topology.region_overlay(region)?);
-        Ok(config)
+        let Some(former) = self.witnesses.get(region) else {
+            return Ok(config);
+        };
+
+        let declared = restrict(&config, &topology.own_settings(region, None));
+        former.complete(topology, region, None, &declared)
     }
 
     /// Returns the `[console]` section of a region's nodes.
     fn console(&self, release: &Release<'_>) -> anyhow::Result<toml::Table> {
         let mut regions = toml::Table::new();
-        for region in self.topology.regions.keys() {
+        for region in self
+            .topology
+            .sites()
+            .filter(|site| site.as_str() != release.region)
+        {
             regions.insert(region.clone(), self.topology.http_url_of(region)?.into());
         }
-        let url = regions.remove(release.region).context("the region is unknown")?;
+        let url = toml::Value::from(self.topology.http_url_of(release.region)?);
         let mut console = toml::Table::from_iter([("url".to_owned(), url)]);
         if release.section.port_forward.is_some() {
             let forwarded: Vec<String> = release

@@ -23,8 +23,7 @@ pub(super) async fn adopt(
 ) -> Result<(), Failure> {
     let Some(Ok(wanted)) = installation
         .topology
-        .backup
-        .as_ref()
+        .backup_of(&region.name)
         .map(|backup| backup.checked_location())
     else {
         return Ok(());

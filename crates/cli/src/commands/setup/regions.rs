@@ -52,10 +52,11 @@ pub(super) async fn bootstrap(
 async fn create(installation: &Installation, region: &mut Region) -> Result<(), Failure> {
     let stores = region.stores();
     let topology = &installation.topology;
+    let has_backups = topology.backup_of(&region.name).is_some();
     region.update_record(installation, |record| {
         record.bootstrap_stores = stores;
         record.seals.get_or_insert_default();
-        record.must_require_backup = topology.backup.is_some() && !topology.is_development();
+        record.must_require_backup = has_backups && !topology.is_development();
     })?;
 
     let result = send_bootstrap(installation, region).await;
