@@ -125,6 +125,13 @@ groups:
         annotations:
           summary: "The snapshot of {{ $labels.instance }} is unreadable, or was in the last hour."
           runbook: "Do not restart the node while `kmsctl status` reports it. Then check the disk: docs/operations/monitoring.md."
+      - alert: KmsRestartPending
+        expr: kms_config_unloaded_sections > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} runs with other settings than its kmsd.toml has."
+          runbook: "Check the new settings, and restart the node: docs/operations/changes.md."
       - alert: KmsRestartWouldFail
         expr: kms_restart_problems > 0
         for: 5m

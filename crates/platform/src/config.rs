@@ -8,6 +8,7 @@ mod admin_listener;
 mod backup;
 mod client_listener;
 mod console;
+mod digests;
 mod files;
 mod hsm_clusters;
 mod limits;
@@ -35,6 +36,7 @@ pub use xks_listener::XksListener;
 use crate::proxy_protocol::Balancers;
 use crate::tls::TlsFiles;
 use kms_domain::vocabulary::{NodeId, RegionName};
+use kms_text::stamp::Sections;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -82,6 +84,9 @@ pub struct Config {
     /// Whether `kmsctl setup` has written that file.
     #[serde(skip)]
     pub is_from_setup: bool,
+    /// The hashes of that file's sections.
+    #[serde(skip)]
+    pub sections: Sections,
     /// The name of the whole installation. It is part of every certificate identity.
     pub cluster: String,
     /// The region this node belongs to.
@@ -402,10 +407,12 @@ impl Config {
             path: path.to_owned(),
             source,
         })?;
-        let mut config: Self = toml::from_str(&text).map_err(|source| ConfigError::Parse {
+        let malformed = |source: toml::de::Error| ConfigError::Parse {
             path: path.to_owned(),
             source: Box::new(source),
-        })?;
+        };
+        let mut config: Self = toml::from_str(&text).map_err(malformed)?;
+        config.sections = Sections::parse(&text).map_err(malformed)?;
         path.clone_into(&mut config.path);
         config.is_from_setup = text.starts_with("# Written by `kmsctl setup`");
         config.resolve_paths(path.parent().unwrap_or(Path::new(".")));

@@ -1,12 +1,14 @@
-//! Checks whether a running node's files would start it again.
+//! Checks whether a running node's files would start it again, and with which settings.
 
 mod data_files;
 
 use crate::config::Config;
 use data_files::DataFiles;
+use kms_proto::admin::v1::NodeConfiguration;
+use kms_text::stamp::awaiting_restart;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -19,11 +21,16 @@ const RESULT_AGE_MAX: Duration = Duration::from_secs(2);
 /// How long the status waits for a check, because the disk may hang.
 const WAIT_MAX: Duration = Duration::from_millis(300);
 
+/// How long the status waits for the digests, which have no earlier result to fall back on.
+const DIGESTS_WAIT_MAX: Duration = Duration::from_millis(700);
+
 /// How long a check may run before it counts as a problem.
 const CHECK_DURATION_MAX: Duration = Duration::from_secs(30);
 
 /// The handle of the task that checks the files.
 pub struct RestartCheck {
+    /// Locked while the digests are read, so that a hanging disk blocks only one thread.
+    config: Arc<Mutex<Arc<Config>>>,
     wanted: Arc<Notify>,
     latest: watch::Receiver<(Instant, Vec<String>)>,
 }
@@ -36,6 +43,7 @@ impl RestartCheck {
         let config = Arc::new(config.clone());
         let wanted = Arc::<Notify>::default();
         let handle = Self {
+            config: Arc::new(Mutex::new(Arc::clone(&config))),
             wanted: Arc::clone(&wanted),
             latest,
         };
@@ -43,6 +51,8 @@ impl RestartCheck {
         tokio::spawn(async move {
             let gauge = metrics::gauge!("kms_restart_problems");
             gauge.set(0.0);
+            let unloaded = metrics::gauge!("kms_config_unloaded_sections");
+            unloaded.set(0.0);
             let publish = |problems: Vec<String>| {
                 gauge.set(problems.len() as f64);
                 sender.send_replace((Instant::now(), problems));
@@ -52,7 +62,10 @@ impl RestartCheck {
                 let _ = timeout(INTERVAL, wanted.notified()).await;
                 let config = Arc::clone(&config);
                 let files = Arc::clone(&files);
+                let unloaded = unloaded.clone();
                 let check = tokio::task::spawn_blocking(move || {
+                    let digests = config.describe_files().unwrap_or_default();
+                    unloaded.set(awaiting_restart(&digests.loaded, &digests.on_disk).len() as f64);
                     [config.restart_problems(), files.problems()].concat()
                 });
                 await_check(check, CHECK_DURATION_MAX, &publish).await;
@@ -60,6 +73,18 @@ impl RestartCheck {
         });
 
         handle
+    }
+
+    /// Describes the files as they are now, because a script asks as soon as it has installed them.
+    pub async fn configuration(&self) -> Option<NodeConfiguration> {
+        let read = async {
+            let config = Arc::clone(&self.config).lock_owned().await;
+            tokio::task::spawn_blocking(move || config.describe_files()).await
+        };
+        match timeout(DIGESTS_WAIT_MAX, read).await {
+            Ok(Ok(described)) => described,
+            _ => Some(NodeConfiguration::default()),
+        }
     }
 
     /// Returns the reasons why the node would not start.

@@ -1,5 +1,5 @@
-//! Helpers shared by the binaries: reading text, PEM and secret files, writing files, terminal escaping, and
-//! plurals.
+//! Helpers shared by the binaries: reading text, PEM and secret files, writing files, terminal escaping,
+//! plurals, and the digests of configurations.
 //!
 //! Files may hold secrets, so intermediate buffers are zeroized and errors never quote a file's content.
 
@@ -8,6 +8,7 @@ mod encoding;
 mod pem;
 mod plural;
 pub mod secret_file;
+pub mod stamp;
 mod terminal;
 
 pub use encoding::{decode, lines, read};

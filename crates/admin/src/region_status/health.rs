@@ -24,6 +24,7 @@ impl AdminCall {
     /// Reports the node's health without contacting any other node.
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
         let restart_problems = self.restart_check.problems().await;
+        let configuration = self.restart_check.configuration().await;
         let state = &view.state;
         let disk = self.disk.space();
         let backup = self.config.backup.as_ref();
@@ -46,6 +47,7 @@ impl AdminCall {
                 view,
                 now,
             ),
+            configuration,
             unprotected_keys: self
                 .config
                 .stand_in

@@ -43,8 +43,7 @@ impl Config {
 
     /// Reads the configuration of this running node again, and returns what would prevent its next start.
     pub fn restart_problems(&self) -> Vec<String> {
-        // A pipe cannot be read twice.
-        if self.path.as_os_str().is_empty() || self.path.metadata().is_ok_and(|file| !file.is_file()) {
+        if !self.can_be_read_again() {
             return Vec::new();
         }
         match Self::load(&self.path) {
@@ -64,6 +63,12 @@ impl Config {
             }
             Ok(new) => new.check_start_files(tls::check_loadable).problems,
         }
+    }
+
+    /// Whether the settings came from a file. A pipe cannot be read twice.
+    pub(super) fn can_be_read_again(&self) -> bool {
+        let is_pipe = self.path.metadata().is_ok_and(|file| !file.is_file());
+        !self.path.as_os_str().is_empty() && !is_pipe
     }
 
     fn check_start_files(&self, check: fn(&str, &TlsFiles, Mode, &Path) -> Result<(), TlsError>) -> Findings {

@@ -58,6 +58,7 @@ kms_build_info Always 1. The labels give the version and the commit of kmsd.
 kms_ca_expires_timestamp_seconds Unix time at which the CA of a listener's certificate expires.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
 kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
+kms_config_unloaded_sections Sections of the configuration file that have changed, and await a restart.
 kms_connections_refused_total Rejected connections, by listener and reason.
 kms_council_resolution Number of the newest council resolution in this region; 0 if there is no council.
 kms_destroyed_before_timestamp_seconds Unix time before which deleted key material has been destroyed, or 0.
