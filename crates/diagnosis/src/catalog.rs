@@ -94,6 +94,8 @@ catalog! {
     NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/lost-node";
     /// A running node's files would not start it again.
     RestartWouldFail = "restart_would_fail", "kms_restart_problems", "KmsRestartWouldFail", "operations/monitoring";
+    /// A region is not as the topology file declares.
+    TopologyDiffers = "topology_differs", "kms_config_unloaded_sections", "KmsRestartPending", "operations/changes";
     /// A node responds to operators, but rejects callers.
     NodeNotServing = "node_not_serving", "kms_serving", "KmsNodeNotServing", "runbooks/lost-node";
     /// A custom key store has failed, or a node reaches none of its HSMs, or not its proxy.

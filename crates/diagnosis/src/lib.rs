@@ -26,7 +26,7 @@ pub use catalog::ProblemKind;
 pub use layout::{RegionLayout, layout};
 pub use observation::{
     ContextObservation, HttpEndpoint, LegacyResponses, NodeError, NodeObservation, Observations,
-    OwnCertificate,
+    OwnCertificate, TopologyDifference,
 };
 pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,

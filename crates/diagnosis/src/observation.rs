@@ -18,6 +18,19 @@ pub struct Observations {
     pub contexts: Vec<ContextObservation>,
     /// The endpoints for AWS clients to which the observer tried to connect.
     pub http_endpoints: Vec<HttpEndpoint>,
+    /// How their responses differ from the topology file, if the observer knows what that declares.
+    pub differences: Vec<TopologyDifference>,
+}
+
+/// One way in which a region differs from the topology file.
+#[derive(Clone, Debug)]
+pub struct TopologyDifference {
+    /// The name of the installation.
+    pub cluster: String,
+    /// The name of the region.
+    pub region: String,
+    /// What differs, and what to do.
+    pub message: String,
 }
 
 /// The results for one context of `kmsctl.toml`.

@@ -7,6 +7,7 @@ mod backup_checks;
 mod backups;
 mod balancers;
 mod certificates;
+mod differences;
 mod files;
 mod identities;
 mod key_stores;
@@ -44,6 +45,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(object_stores::check(region));
         problems.extend(seals::check(topology, region));
         problems.extend(approvals::check(topology, region));
+        problems.extend(differences::check(topology, region));
         problems.extend(revocations::check(topology, region));
         problems.extend(rotation::check(topology, region));
         problems.extend(key_stores::check(topology, region));

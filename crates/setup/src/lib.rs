@@ -2,7 +2,9 @@
 //! and configurations that `kmsctl setup` generates from it. This crate contacts no node.
 
 pub mod certificates;
+pub mod expected;
 pub mod files;
+pub mod generated;
 mod haproxy;
 pub mod inventory;
 pub mod kmip;

@@ -17,7 +17,8 @@ pub struct RegionRecord {
     pub incarnation: Option<String>,
     /// The store ids of the disks that a bootstrap was sent to, while its outcome is unknown.
     pub bootstrap_stores: Vec<String>,
-    /// Whether the region is new, and backups are still to be required in it.
+    /// Whether the region is new, and backups are still to be required in it. It counts only if the topology
+    /// leaves `backup.required` open.
     pub must_require_backup: bool,
     /// Whether this incarnation has been a council member.
     pub joined_council: bool,
@@ -62,7 +63,7 @@ impl RegionRecord {
     }
 
     /// Returns whether the region exists, and is not known to lack this seal.
-    pub(crate) fn may_have_seal(&self, name: &str) -> bool {
+    pub fn may_have_seal(&self, name: &str) -> bool {
         self.incarnation.is_some() && self.seals.as_ref().is_none_or(|seals| seals.contains(name))
     }
 

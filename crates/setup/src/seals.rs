@@ -72,8 +72,20 @@ impl RegionSeals {
             .filter_map(|(name, settings)| Some((name.as_str(), provider_of(settings)?)))
     }
 
-    /// Returns the options of `kmsctl seal add` for the declared numbers of shares, each after a space.
-    pub fn quorum_options(&self, name: &str) -> String {
+    /// Returns the options of `kmsctl seal add`, each after a space, if only an operator may add the seal.
+    pub(crate) fn manual_options(&self, region: &str, name: &str, provider: Provider) -> Option<String> {
+        match provider {
+            Provider::Shamir => Some(format!(
+                " --provider shamir{} --shares-out {region}-shares",
+                self.quorum_options(name)
+            )),
+            Provider::Passphrase => Some(" --provider passphrase".to_owned()),
+            // A topology without a section has not asked for a plain file on nodes that have other seals.
+            _ => self.section.is_none().then(String::new),
+        }
+    }
+
+    fn quorum_options(&self, name: &str) -> String {
         let option = |key: &str| Some(format!(" --{key} {}", self.declared.get(name)?.get(key)?));
         ["shares", "threshold"].into_iter().filter_map(option).collect()
     }

@@ -14,8 +14,9 @@ pub(crate) use endpoints::{Balancer, Endpoint};
 pub use kubernetes::{Kubernetes, Pod};
 pub(crate) use settings::merge;
 
-use crate::files::read_toml;
+use crate::files::read_text;
 use anyhow::Context;
+use kms_text::stamp::Sections;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -51,7 +52,8 @@ valid_days = 365                # Optional: lifetime of certificates [default: 3
 folder = "/mnt/backups"         # The leader of each region writes here, so every node needs it
 every_h = 24                    # Optional: hours between backups [default: 24]
 keep = 7                        # Optional: backups kept per region [default: 7]
-create_folder = false           # Optional: false fails while the folder is missing [default: true]
+required = true                 # Optional: new keys wait for the backup [default: true in new production installations]
+create_folder = false           # Optional: false fails while the folder is missing [default: false there, or if required]
 
 # [object_store]                # Optional: the S3 server, as in kmsd.toml. With it, [backup] can have
 # region = "us-east-1"          # url = "s3://BUCKET/PREFIX" instead of folder and create_folder
@@ -114,6 +116,9 @@ port_forward = 17100              # Optional: operators use local ports from her
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Topology {
+    /// The hashes of the file's sections, by which a later change is noticed.
+    #[serde(skip)]
+    pub(crate) sections: Sections,
     /// The name of the installation: 1 to 63 characters of a-z, 0-9 and hyphen.
     pub cluster: String,
     /// The id of the first account, 12 digits. Without approvals, operators get caller certificates for it.
@@ -201,6 +206,11 @@ pub struct Backup {
     keep: Option<u32>,
     rehearse_every_s: Option<u32>,
     create_folder: Option<bool>,
+    /// The declared value of [`Backup::is_required`], which the regions store in their state.
+    #[serde(skip_serializing)]
+    pub required: Option<bool>,
+    #[serde(skip)]
+    is_required_by_default: bool,
 }
 
 fn default_data_dir() -> String {
@@ -344,9 +354,11 @@ impl Topology {
             "the topology file {} does not exist. Create it from this example:\n\n{EXAMPLE}",
             path.display()
         );
-        let topology: Self = read_toml(path)?;
-        let validated = topology.validate();
-        validated.with_context(|| format!("{} is invalid", path.display()))?;
+        let text = read_text(path)?;
+        let invalid = || format!("{} is invalid", path.display());
+        let mut topology: Self = toml::from_str(&text).with_context(invalid)?;
+        topology.sections = Sections::parse(&text).with_context(invalid)?;
+        topology.validate().with_context(invalid)?;
         Ok(topology)
     }
 
@@ -354,6 +366,11 @@ impl Topology {
     pub fn home_region(&self) -> &str {
         let first = self.sites().next();
         self.home_region.as_ref().or(first).map_or("", String::as_str)
+    }
+
+    /// Returns whether the file names the home region, whose default changes as regions are added.
+    pub const fn declares_home_region(&self) -> bool {
+        self.home_region.is_some()
     }
 
     /// Returns the role and the name of everyone who gets a certificate for the admin API.

@@ -3,8 +3,9 @@
 //! ```text
 //! AUTHORITIES/<name>-ca.pem, -ca-key.pem   the CAs of callers and operators, and two for each region
 //! AUTHORITIES/<name>-crl.pem, issued/      their revocation lists, and copies of all that they have issued
+//! OUT/generated.toml                       the record of the last run
 //! OUT/<region>/root.key                    the region's root key, unless the topology configures its seals
-//! OUT/<region>/node-<id>/                  one node's kmsd.toml, root.key and tls/
+//! OUT/<region>/node-<id>/                  one node's kmsd.toml, stamp.toml, root.key and tls/
 //! OUT/<region>/haproxy.cfg                 the load balancer of the region's shared host name
 //! OUT/kmip/<scope>/<user>/                 the files of a KMIP client, from `kmsctl kmip clients add`
 //! OUT/<role>s/<name>/                      the kmsctl.toml and certificates of an operator, auditor or viewer
@@ -13,6 +14,7 @@
 //! A region on Kubernetes gets the files of `kubernetes.rs` instead of each node's `kmsd.toml` and `root.key`.
 
 mod configs;
+mod expectations;
 mod kubernetes;
 mod people;
 
@@ -22,6 +24,7 @@ use crate::certificates::{
     AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, has_authority_key_identifier,
 };
 use crate::files::{private_folder, read_text, remove_if_present, write_private, write_public};
+use crate::generated::Generated;
 use crate::haproxy::haproxy_config;
 use crate::inventory::Profile;
 use crate::kmip::KMIP;
@@ -90,6 +93,10 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
         writer.check_config(&node)?;
     }
 
+    // The defaults are saved first, so that an interrupted first run keeps them.
+    let record = Generated::read_or_start(topology, paths)?;
+    record.write(&paths.out)?;
+
     // With a list from the start, revoking a KMIP client needs no restart, which would disturb the others.
     let kmip_list = RevocationList::path(&paths.authorities, KMIP);
     if topology.kmip && !kmip_list.exists() && !paths.authorities.join("kmip-ca.pem").exists() {
@@ -111,6 +118,8 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     for (role, name) in topology.people() {
         writer.person(role, name)?;
     }
+
+    writer.expectations(record)?;
     Ok(writer.written)
 }
 

@@ -5,8 +5,10 @@ pub(super) mod account;
 mod apply;
 mod aws_files;
 mod backups;
+mod compare;
 mod council;
 mod declared_seals;
+pub(super) mod differences;
 mod guards;
 pub(super) mod installation;
 mod kubernetes;
@@ -20,6 +22,7 @@ mod survey;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use kms_setup::generated::Generated;
 use kms_setup::record::RegionRecord;
 use kms_setup::seals::RegionSeals;
 use kms_setup::topology::{EXAMPLE, KUBERNETES_EXAMPLE, Topology};
@@ -83,7 +86,7 @@ impl Setup {
     }
 
     fn generate(&self, format: Format, plan: &Path, out: &Path) -> Result<(), Failure> {
-        let topology = Topology::read(plan).map_err(usage)?;
+        let mut topology = Topology::read(plan).map_err(usage)?;
         kubernetes::check_option(&topology, self.kubernetes)?;
         let out = absolute(out)?;
         let paths = Paths {
@@ -94,6 +97,9 @@ impl Setup {
             out,
             kmsd: self.kmsd.clone().unwrap_or_else(default_kmsd),
         };
+
+        let record = Generated::read_or_start(&topology, &paths).map_err(usage)?;
+        topology.use_defaults_of(&record);
 
         let written = write(&topology, &paths).map_err(usage)?;
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
@@ -139,8 +145,8 @@ fn next_steps(
     }
     let is_applied = |region: &String| RegionRecord::path(&paths.out, region).exists();
     if !written.is_empty() && topology.regions.keys().any(is_applied) {
-        text += "Install the files that were written. A running node reloads its certificates, and reads its \
-                 kmsd.toml when it next starts.\n";
+        text += "Install the files that were written. `kmsctl setup apply --dry-run` then names the nodes \
+                 that need a restart.\n";
     }
     for path in written.iter().filter(|path| path.ends_with("/haproxy.cfg")) {
         text += &format!("Install {path} on the load balancers (docs/operations/load-balancer.md).\n");

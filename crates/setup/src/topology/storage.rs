@@ -1,6 +1,7 @@
 //! Validates the sections that say where backups and the audit archive go.
 
 use super::{Backup, Topology};
+use crate::generated::Generated;
 use anyhow::{Context, bail, ensure};
 use kms_object_store::{Location, Settings};
 use serde::Deserialize;
@@ -12,6 +13,29 @@ struct Audit {
 }
 
 impl Topology {
+    /// Fills in the defaults of `[backup]`, which depend on when the installation was first generated.
+    pub fn use_defaults_of(&mut self, record: &Generated) {
+        let Some(backup) = &mut self.backup else {
+            return;
+        };
+
+        // A folder that a node creates may be on its own disk, so backups there cannot be required.
+        backup.is_required_by_default =
+            record.requires_backups_by_default && backup.create_folder != Some(true);
+        if backup.folder.is_some() && (backup.is_required_by_default || backup.required == Some(true)) {
+            backup.create_folder = Some(false);
+        }
+    }
+
+    /// Returns whether the operator's own settings give a region another store than `[backup]` names.
+    pub fn overrides_backup_store(&self, region: &str) -> bool {
+        let nodes = self.nodes_of(region).unwrap_or_default();
+        let mut sections = nodes
+            .iter()
+            .filter_map(|node| self.node_overlay(node).ok()?.remove("backup"));
+        sections.any(|backup| backup.get("folder").is_some() || backup.get("url").is_some())
+    }
+
     /// Checks `[backup]`, `[audit]` and `[object_store]`.
     pub(super) fn check_storage(&self) -> anyhow::Result<()> {
         let backups = self.backup.as_ref().map(Backup::checked_location).transpose()?;
@@ -40,6 +64,11 @@ impl Topology {
 }
 
 impl Backup {
+    /// Returns whether new keys wait for the backup store, or `None` if the regions keep their state.
+    pub fn is_required(&self) -> Option<bool> {
+        self.required.or(self.is_required_by_default.then_some(true))
+    }
+
     /// Returns the folder or the bucket.
     ///
     /// # Errors
@@ -51,6 +80,11 @@ impl Backup {
             self.rehearse_every_s != Some(0),
             "backup.rehearse_every_s must be at least 1"
         );
+        ensure!(
+            self.required != Some(true) || self.create_folder != Some(true),
+            "backup.required needs create_folder = false, because a node might create the folder on its own disk"
+        );
+
         match (&self.folder, &self.url) {
             (Some(folder), None) => {
                 ensure!(!folder.is_empty(), "backup.folder must not be empty");

@@ -343,12 +343,15 @@ async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn apply_requires_backups_once_in_a_new_production_region() -> anyhow::Result<()> {
+async fn apply_requires_backups_in_a_new_production_region() -> anyhow::Result<()> {
     let mut site = Site::new("require-backup")?;
     site.prefer_production()?;
     site.section = kms_harness::continuous_backup::in_folder(&site.path("backups"))?;
     site.generate(&[1])?;
     site.start()?;
+
+    // The folder of an earlier release has no such record, so apply requires backups only once.
+    fs::rename(site.path("out/generated.toml"), site.path("record"))?;
     let applied = site.apply("").await?;
     assert_eq!(
         applied.contains("required backups in us-east-1"),
@@ -366,6 +369,11 @@ async fn apply_requires_backups_once_in_a_new_production_region() -> anyhow::Res
     site.run("kmsctl backup require off --yes")?;
     site.apply("").await?;
     assert!(!is_required().await?);
+
+    // In a new installation, the default counts as declared.
+    fs::rename(site.path("record"), site.path("out/generated.toml"))?;
+    site.apply("").await?;
+    assert_eq!(is_required().await?, site.is_production());
     site.passed();
     Ok(())
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 use super::aws_files::{AwsFiles, Credentials};
+use super::compare::{Call, Difference};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::Region;
@@ -81,7 +82,44 @@ pub(super) async fn create(
     wait_for_replication(installation, admin, &credentials.id, report).await
 }
 
-/// Finds the account or creates it. All regions are searched, because it may not have replicated yet.
+/// Compares the first account with the topology.
+pub(super) async fn compare(
+    installation: &Installation,
+    regions: &[Region],
+) -> Result<Option<Difference>, Failure> {
+    let topology = &installation.topology;
+    let id = &topology.account;
+    let attempt = async || newest_copy(regions, id).await;
+    let Some(account) = installation
+        .retry("the regions to list their accounts", attempt)
+        .await?
+    else {
+        return Ok(Some(Difference::call(
+            Call::CreateAccount,
+            format!("account {id} does not exist."),
+        )));
+    };
+
+    let home = &account.home_region;
+    if !topology.declares_home_region() || home.as_str() == topology.home_region() {
+        return Ok(None);
+    }
+    Ok(Some(Difference::manual(format!(
+        "account {id} has its home in {home}, and apply does not move it. Set home_region = \"{home}\" or, after a \
+         failover, see `kmsctl disaster give-back --help`."
+    ))))
+}
+
+/// Searches all regions for an account, because it may not have replicated yet.
+async fn newest_copy(regions: &[Region], id: &str) -> Result<Option<Account>, Failure> {
+    let mut copies = Vec::new();
+    for live in regions.iter().filter_map(|region| region.live.as_ref()) {
+        copies.extend(find_account(&live.admin, id).await?);
+    }
+    Ok(copies.into_iter().max_by_key(|account| account.revision))
+}
+
+/// Finds the account or creates it.
 async fn ensure_account(
     installation: &Installation,
     regions: &[Region],
@@ -89,12 +127,7 @@ async fn ensure_account(
 ) -> Result<Account, Failure> {
     let topology = &installation.topology;
     let id = &topology.account;
-    let mut copies = Vec::new();
-    for region in regions {
-        copies.extend(find_account(&region.live()?.admin, id).await?);
-    }
-
-    if let Some(account) = copies.into_iter().max_by_key(|account| account.revision) {
+    if let Some(account) = newest_copy(regions, id).await? {
         let message = format!(
             "account {id} already exists, with home region {}",
             account.home_region

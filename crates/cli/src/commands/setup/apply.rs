@@ -9,11 +9,12 @@ use std::time::Duration;
 use clap::Args;
 use kms_setup::topology::Topology;
 
+use super::compare::{Action, Call, Difference, Manual};
 use super::installation::Installation;
 use super::report::Report;
 use super::{
-    absolute, account, backups, council, declared_seals, guards, membership, protection, regions, seals,
-    survey, usage,
+    absolute, account, backups, council, declared_seals, differences, guards, membership, protection,
+    regions, seals, survey, usage,
 };
 use crate::failure::Failure;
 use crate::options::Options;
@@ -25,9 +26,12 @@ use crate::parse;
 The command does only what is missing, and is safe to interrupt and to run again. It uses the addresses in
 PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
 
-It asks before it adds or removes nodes of an existing region. Without a terminal or --yes, it only warns.
+It asks before it adds, moves or removes nodes of an existing region, or stops requiring backups. Without a
+terminal or --yes, it only warns.
 
-It adds and tests the topology's file, pkcs11 and kms seals, and exits with status 5 if one does not open.
+It ends with the steps that remain, such as restarting a node (docs/operations/changes.md). It then exits with
+status 5 only if a file, pkcs11 or kms seal does not open, or if the topology has approvals = true or
+backup.required = true and that is not in force.
 
 It never bootstraps a region that existed before and never replaces a pinned identity: it exits with status 5
 and points to docs/runbooks/lost-disks.md. It exits with status 6 if a node is not ready in time.")]
@@ -43,9 +47,12 @@ pub(super) struct Apply {
     /// How long to wait for the nodes, and for each later step
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse::duration)]
     wait: Duration,
-    /// Add and remove nodes without asking for confirmation
+    /// Change the nodes of a region, or stop requiring backups, without asking for confirmation
     #[arg(long, short)]
     yes: bool,
+    /// Wait until every member serves, list the differences from the topology, and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
 }
 
 impl Apply {
@@ -55,17 +62,90 @@ impl Apply {
         let installation = Installation::open(topology, out, self.operator.as_deref(), self.wait, options)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(Failure::local("cannot start the runtime"))?;
+
         let mut report = Report::new(options.output, installation.topology.warnings());
-        let steps = Box::pin(run_steps(&installation, self.yes, &mut report));
-        let result = tokio::task::LocalSet::new().block_on(&runtime, steps);
-        let printed = report.finish(result.is_ok().then_some(&installation));
-        result
-            .map_err(|failure| installation.explain(failure))
-            .and(printed)
+        if installation.generated.is_from_earlier_release() {
+            report.warn(
+                "the nodes' files were not compared with the topology, because an earlier release generated them. \
+                 Run `kmsctl setup` again."
+                    .to_owned(),
+            );
+        }
+
+        let tasks = tokio::task::LocalSet::new();
+        let result = if self.dry_run {
+            tasks.block_on(&runtime, Box::pin(dry_run(&installation, &mut report)))
+        } else {
+            tasks.block_on(
+                &runtime,
+                Box::pin(run_steps(&installation, self.yes, &mut report)),
+            )
+        };
+
+        match result {
+            Ok(differences) if self.dry_run => report.finish_dry_run(&differences),
+            Ok(differences) => {
+                report.finish(&installation, &differences)?;
+                check_protections(&installation, &differences)
+            }
+            Err(failure) => {
+                // The cause of the failure matters more than a problem with the output.
+                drop(report.finish_failed());
+                Err(installation.explain(failure))
+            }
+        }
     }
 }
 
-async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) -> Result<(), Failure> {
+/// Fails if the topology explicitly declares a protection that is not in force. Other differences leave the
+/// exit status alone, because scripts restart their nodes and start their balancers afterwards.
+fn check_protections(installation: &Installation, differences: &[Difference]) -> Result<(), Failure> {
+    let backups_required = installation
+        .topology
+        .backup
+        .as_ref()
+        .and_then(|backup| backup.required);
+    let missing = differences.iter().find(|difference| match difference.action {
+        Action::Manual(Manual::EnableApprovals) => true,
+        Action::Manual(Manual::ConfigureBackups) | Action::Apply(Call::RequireBackup(true)) => {
+            backups_required == Some(true)
+        }
+        _ => false,
+    });
+
+    match missing {
+        Some(difference) => Err(Failure::PartlyDone(format!(
+            "the installation is not ready: {}",
+            difference.message
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Runs the guards and the comparison. It waits for the members, so that it can separate two restarts.
+async fn dry_run(installation: &Installation, report: &mut Report) -> Result<Vec<Difference>, Failure> {
+    let copies = seals::compare(installation, report).await?;
+    if !copies.is_empty() {
+        return Ok(copies);
+    }
+
+    let all = survey::survey(installation).await?;
+    guards::check(installation, &all)?;
+    for region in all.iter().filter(|region| region.live.is_some()) {
+        seals::check_root_keys(installation, region, report);
+        backups::ask_to_declare(installation, region, report);
+        regions::wait_until_serving(installation, &region.name, &regions::listed_members(region)).await?;
+    }
+
+    Box::pin(differences::all(installation, &all)).await
+}
+
+/// Makes every call that it can, and returns the differences that remain.
+async fn run_steps(
+    installation: &Installation,
+    yes: bool,
+    report: &mut Report,
+) -> Result<Vec<Difference>, Failure> {
     seals::distribute(installation, report).await?;
 
     let mut all = survey::survey(installation).await?;
@@ -78,7 +158,7 @@ async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) 
         Box::pin(membership::reconcile(installation, region, yes, report)).await?;
         regions::bootstrap(installation, region, report).await?;
         Box::pin(backups::adopt(installation, region, report)).await?;
-        Box::pin(backups::require(installation, region, report)).await?;
+        Box::pin(backups::require(installation, region, yes, report)).await?;
     }
 
     regions::pair(installation, &mut all, report).await?;
@@ -87,5 +167,7 @@ async fn run_steps(installation: &Installation, yes: bool, report: &mut Report) 
     Box::pin(protection::protect(installation, &all, report)).await?;
 
     // This comes last, so that a broken HSM does not hold up the other steps.
-    Box::pin(declared_seals::converge(installation, &mut all, report)).await
+    Box::pin(declared_seals::converge(installation, &mut all, report)).await?;
+
+    Box::pin(differences::all(installation, &all)).await
 }

@@ -40,14 +40,7 @@ pub(super) async fn complete(
 
     for region in regions.iter() {
         let name = &region.name;
-        if is_member(&council, region) {
-            continue;
-        }
-        if region.record.joined_council {
-            report.warn(format!(
-                "{name} was dismissed from the council, so its keys cannot fail over. To undo that, run `kmsctl \
-                 council admit {name}` in a member region."
-            ));
+        if is_member(&council, region) || region.record.joined_council {
             continue;
         }
 

@@ -1,18 +1,17 @@
 //! The step of `kmsctl setup apply` that adds and tests the topology's automatic seals, and records which
-//! seals the nodes no longer need. It prints the commands for shares, passphrases and removals, but never
-//! runs them.
+//! seals the nodes no longer need. Shares, passphrases and removals are left to an operator.
 
 use std::collections::BTreeSet;
 
 use kms_proto::admin::v1::{AddSealRequest, RegionStatusResponse, SealStatus, TestSealRequest};
-use kms_seal::Provider;
 use kms_setup::seals::{DEFAULT_SEAL, RegionSeals};
 
-use super::file_error;
+use super::compare::{Action, Manual};
 use super::installation::Installation;
 use super::report::{Report, Step};
-use super::seals::{root_key, seals_of};
+use super::seals::{current_seal, seals_of};
 use super::survey::Region;
+use super::{differences, file_error};
 use crate::commands::seal::nodes::{SEAL_TIMEOUT, incomplete};
 use crate::failure::Failure;
 
@@ -70,7 +69,7 @@ async fn converge_region(
         return Ok(problems);
     }
 
-    let missing = missing_seals(installation, region, &seals);
+    let missing = manual_steps(installation, region, Manual::AddSeal);
     if has_section
         && !has_opened
         && let Some((node, _)) = region.nodes.iter().find(|(_, status)| has_no_seal(status))
@@ -86,9 +85,6 @@ async fn converge_region(
             .all(|(_, status)| seals_of(status).any(|seal| seal.tested));
     if missing.is_empty() && can_start {
         retire(installation, region, &seals, &held, report)?;
-    }
-    for warning in missing {
-        report.warn(warning);
     }
     Ok(Vec::new())
 }
@@ -112,23 +108,14 @@ async fn add_or_test(
     name: &str,
     report: &mut Report,
 ) -> Result<Option<String>, Failure> {
-    let was_seen = region
-        .record
-        .seals
-        .as_ref()
-        .is_some_and(|seen| seen.contains(name));
-    if was_seen && held_seals(region).all(|seal| seal.name != name) {
-        return Ok(Some(format!(
-            "{0} lacks seal \"{name}\". If it was removed on purpose, delete it from the topology. Otherwise \
-             run: kmsctl --context {0} seal add {name}",
-            region.name
-        )));
+    let doubts = manual_steps(installation, region, Manual::ConfirmSeal(name.to_owned()));
+    if let Some(doubt) = doubts.into_iter().next() {
+        return Ok(Some(doubt));
     }
 
     for (node, status) in region.nodes.clone() {
         let admin = installation.connect(&node.region, [&node], SEAL_TIMEOUT)?;
-        let exists = seals_of(&status)
-            .any(|seal| seal.name == name && Some(seal.root_key_id.as_str()) == root_key(&status));
+        let exists = current_seal(&status, name).is_some();
         let outcome = if exists {
             let request = TestSealRequest {
                 name: name.to_owned(),
@@ -160,35 +147,17 @@ async fn add_or_test(
     Ok(None)
 }
 
-/// Returns a warning for each declared seal that only an operator may add. Any seal of the same provider
-/// counts, because a restore may rename shares.
-fn missing_seals(installation: &Installation, region: &Region, seals: &RegionSeals) -> Vec<String> {
-    let context = &region.name;
-    let has_section = installation.topology.seal_section(context).is_some();
-    let reports_seals = region.nodes.iter().any(|(_, status)| status.seals.is_some());
-
-    let mut warnings = Vec::new();
-    for (name, provider) in seals.declared() {
-        let options = match provider {
-            Provider::Shamir => format!(
-                " --provider shamir{} --shares-out {context}-shares",
-                seals.quorum_options(name)
-            ),
-            Provider::Passphrase => " --provider passphrase".to_owned(),
-            _ if has_section => continue,
-            _ => String::new(),
-        };
-        if reports_seals && held_seals(region).all(|seal| seal.provider != provider.as_str()) {
-            warnings.push(format!(
-                "{context} lacks the topology's {provider} seal. Describe its actual seals in the topology, or run: \
-                 kmsctl --context {context} seal add {name}{options}"
-            ));
-        }
-    }
-    warnings
+/// Returns the messages of the region's differences of this kind.
+fn manual_steps(installation: &Installation, region: &Region, kind: Manual) -> Vec<String> {
+    let action = Action::Manual(kind);
+    let found = differences::of_region(installation, region).into_iter();
+    found
+        .filter(|difference| difference.action == action)
+        .map(|difference| difference.message)
+        .collect()
 }
 
-/// Records the former seals that no node has, and says how to remove the others.
+/// Records the former seals that no node has.
 fn retire(
     installation: &Installation,
     region: &mut Region,
@@ -197,19 +166,11 @@ fn retire(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let context = region.name.clone();
-    for name in seals.retained() {
-        report.warn(if held.contains(name) {
-            format!(
-                "{context} still has seal \"{name}\", which is not in the topology. To remove it, make sure that you \
-                 have recovery shares and a new backup, run `kmsctl --context {context} seal remove {name}`, and run \
-                 this command again."
-            )
-        } else {
-            format!(
-                "no node of {context} has seal \"{name}\" any more. Run `kmsctl setup` again to drop its settings. \
-                 Keep its file or key for as long as you keep older backups."
-            )
-        });
+    for name in seals.retained().filter(|name| !held.contains(*name)) {
+        report.warn(format!(
+            "no node of {context} has seal \"{name}\" any more. Run `kmsctl setup` again to drop its settings. \
+             Keep its file or key for as long as you keep older backups."
+        ));
     }
 
     // The default seal is included for folders in which an earlier release has dropped its settings.

@@ -70,6 +70,8 @@ pub(super) fn check_nodes(installation: &Installation, region: &Region) -> Resul
 /// Checks each region against its record and against what the other regions know about it.
 pub(super) fn check(installation: &Installation, regions: &[Region]) -> Result<(), Failure> {
     for region in regions {
+        check_witness(installation, region)?;
+
         let others = regions.iter().filter(|other| other.name != region.name);
         for (other, peer) in others.filter_map(|other| Some((other, other.live.as_ref()?))) {
             match &region.live {
@@ -82,6 +84,19 @@ pub(super) fn check(installation: &Installation, regions: &[Region]) -> Result<(
         }
     }
     Ok(())
+}
+
+/// Checks that a bootstrapped region is a witness if and only if the topology says so.
+pub(super) fn check_witness(installation: &Installation, region: &Region) -> Result<(), Failure> {
+    let name = &region.name;
+    match region.live.as_ref().map(|live| live.identity.witness()) {
+        Some(is_witness) if is_witness != installation.topology.is_witness(name) => {
+            Err(Failure::PartlyDone(format!(
+                "{name} was created with witness = {is_witness}, which cannot change. Restore that setting, or add a new region."
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks that a region with empty disks has no record of an earlier bootstrap, and can be bootstrapped.

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kms_setup::certificates::CertificateFiles;
+use kms_setup::expected::Expected;
+use kms_setup::generated::Generated;
 use kms_setup::topology::{Listener, Node, Topology};
 use kms_setup::write::operator_folder;
 use tokio::time::{Instant, sleep};
@@ -22,6 +24,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// A topology and the files that were generated from it.
 pub(super) struct Installation {
     pub(super) topology: Topology,
+    pub(super) generated: Generated,
+    pub(super) expected: Expected,
     /// The absolute path of `--out`.
     pub(super) out: PathBuf,
     /// The folder of the operator who runs the command.
@@ -40,7 +44,7 @@ pub(super) struct Installation {
 impl Installation {
     /// Checks that `kmsctl setup` has generated the files, and locks their folder.
     pub(super) fn open(
-        topology: Topology,
+        mut topology: Topology,
         out: PathBuf,
         operator: Option<&str>,
         wait: Duration,
@@ -77,8 +81,14 @@ impl Installation {
             )),
         })?;
 
+        let generated = Generated::read(&out).map_err(super::usage)?;
+        topology.use_defaults_of(&generated);
+        let expected = generated.expected(&topology, &out).map_err(super::usage)?;
+
         Ok(Self {
             topology,
+            generated,
+            expected,
             out,
             operator,
             wait,

@@ -1,13 +1,15 @@
-//! The step that adds and removes nodes until a region's Raft membership matches the topology.
+//! The step that adds, moves and removes nodes until a region's Raft membership matches the topology.
 //!
 //! A removal is permanent and the topology may be outdated, so the step needs confirmation. In a script without
 //! `--yes`, it only warns.
 
 use std::time::Duration;
 
-use kms_proto::admin::v1::{AddNodeRequest, Member, NodeAddress, RemoveNodeRequest};
+use kms_proto::admin::v1::{AddNodeRequest, Member, RemoveNodeRequest, SetNodeAddressRequest};
 use kms_setup::topology::{Listener, Node};
 
+use super::compare::{Call, Change};
+use super::differences;
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{LiveRegion, NodeStatus, Region, query_nodes};
@@ -19,58 +21,21 @@ use crate::failure::Failure;
 /// The time limit of a membership change. A node gives up after 50 s, with an error that shows the progress.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-enum Change {
-    Add(NodeAddress),
-    Remove(Member),
-}
-
-impl std::fmt::Display for Change {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Add(node) => write!(f, "add node {} at {}", node.node_id, node.raft_address),
-            Self::Remove(member) => write!(f, "remove node {} permanently", member.node_id),
-        }
-    }
-}
-
 /// Returns the members that the most up-to-date node knows.
 pub(super) fn members(nodes: &[NodeStatus]) -> &[Member] {
     let newest = nodes.iter().max_by_key(|(_, status)| status.applied_index);
     newest.map_or(&[][..], |(_, status)| status.members.as_slice())
 }
 
-/// Returns the changes in order. Additions come first, so that a node that cannot join costs no member. Only a
-/// member whose address a new node has taken is removed before them.
-fn plan(nodes: &[NodeStatus]) -> Vec<Change> {
-    let members = members(nodes);
-    let additions: Vec<NodeAddress> = nodes
-        .iter()
-        .filter(|(node, _)| {
-            !members
-                .iter()
-                .any(|member| member.node_id == node.id && member.voter)
-        })
-        .map(|(node, status)| NodeAddress {
-            node_id: node.id,
-            raft_address: node.address(Listener::Raft),
-            store_id: Some(status.store_id.clone()),
-        })
-        .collect();
-    let (displaced, retired): (Vec<Member>, Vec<Member>) = members
-        .iter()
-        .filter(|member| nodes.iter().all(|(node, _)| node.id != member.node_id))
-        .cloned()
-        .partition(|member| {
-            additions
-                .iter()
-                .any(|new| new.raft_address == member.raft_address)
-        });
-    displaced
+/// Returns the changes in the order in which to make them.
+fn plan(installation: &Installation, region: &Region, nodes: &[NodeStatus]) -> Vec<Change> {
+    let changes = differences::calls(installation, region, nodes)
         .into_iter()
-        .map(Change::Remove)
-        .chain(additions.into_iter().map(Change::Add))
-        .chain(retired.into_iter().map(Change::Remove))
-        .collect()
+        .filter_map(|call| match call {
+            Call::Membership(change) => Some(change),
+            _ => None,
+        });
+    changes.collect()
 }
 
 /// Changes the membership of a bootstrapped region, and then reads the region's state again.
@@ -80,7 +45,7 @@ pub(super) async fn reconcile(
     yes: bool,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let changes = plan(&region.nodes);
+    let changes = plan(installation, region, &region.nodes);
     if region.live.is_none() || changes.is_empty() {
         return Ok(());
     }
@@ -112,7 +77,18 @@ pub(super) async fn reconcile(
                     .await?;
                 format!("added node {id} to {name}")
             }
-            Change::Remove(Member { node_id, .. }) => {
+            Change::Move(node) => {
+                let id = node.node_id;
+                let message = format!("moved node {id} of {name} to {}", node.raft_address);
+                let admin = installation.connect(&name, &admins, CHANGE_TIMEOUT)?;
+                let request = SetNodeAddressRequest { node: Some(node) };
+                let attempt = async || admin.call_with(Repeat::Unsafe, request.clone()).await;
+                installation
+                    .retry(&format!("{name} to reach node {id} at its new address"), attempt)
+                    .await?;
+                message
+            }
+            Change::Remove(node_id) => {
                 let copy =
                     TrailCopy::start(installation.connect(&name, &admins, audit::TIMEOUT)?, node_id).await?;
                 remove(installation, &name, &admins, &listed, node_id).await?;
@@ -131,7 +107,7 @@ pub(super) async fn reconcile(
 
     let attempt = async || {
         let nodes = query_nodes(installation, &listed).await?;
-        ready_if(plan(&nodes).is_empty(), || {
+        ready_if(plan(installation, region, &nodes).is_empty(), || {
             "its nodes report other members".to_owned()
         })?;
         Ok(nodes)
@@ -200,50 +176,4 @@ async fn remove(
     installation
         .retry(&format!("node {node_id} to leave {region}"), attempt)
         .await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Change, Member, Node, plan};
-    use kms_proto::admin::v1::RegionStatusResponse;
-
-    #[test]
-    fn only_a_displaced_member_leaves_before_the_additions() {
-        let member = |node_id, voter| Member {
-            node_id,
-            raft_address: format!("host-{node_id}:7103"),
-            voter,
-            ..Member::default()
-        };
-        // An interrupted run has left node 4 as a learner. Node 5 runs on the machine of node 3.
-        let status = RegionStatusResponse {
-            members: vec![
-                member(1, true),
-                member(2, true),
-                member(3, true),
-                member(4, false),
-            ],
-            ..RegionStatusResponse::default()
-        };
-        let nodes = [(1, "host-1"), (4, "host-4"), (5, "host-3")].map(|(id, host)| {
-            let node = Node {
-                region: "us-east-1".to_owned(),
-                id,
-                host: host.to_owned(),
-                port_base: 7_100,
-                pod: None,
-            };
-            (node, status.clone())
-        });
-        let changes: Vec<String> = plan(&nodes).iter().map(Change::to_string).collect();
-        assert_eq!(
-            changes,
-            [
-                "remove node 3 permanently",
-                "add node 4 at host-4:7103",
-                "add node 5 at host-3:7103",
-                "remove node 2 permanently"
-            ]
-        );
-    }
 }

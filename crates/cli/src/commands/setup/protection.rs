@@ -2,6 +2,8 @@
 
 use kms_proto::admin::v1::{CheckApprovalRequest, ProtectAccountRequest};
 
+use super::compare::Call;
+use super::differences;
 use super::installation::Installation;
 use super::report::{Report, Step};
 use super::survey::Region;
@@ -17,22 +19,13 @@ pub(super) async fn protect(
     let mut due = Vec::new();
     for region in regions {
         let name = &region.name;
-        let mut partners = installation.topology.stand_ins_of(name);
-        partners.sort_unstable();
-        let health = region
-            .nodes
-            .iter()
-            .filter_map(|(_, status)| status.health.as_ref());
-        let stored = health
-            .map(|health| health.protected_accounts.clone())
-            .max_by_key(|stored| stored.len())
-            .unwrap_or_default();
+        if installation.topology.stand_ins_of(name).is_empty() {
+            continue;
+        }
 
+        let calls = differences::calls(installation, region, &region.nodes);
         for account in listed {
-            if partners.is_empty() {
-                break;
-            }
-            if stored.get(account) == Some(&partners.join(",")) {
+            if !calls.contains(&Call::Protect(account.clone())) {
                 report.skipped(
                     Step::Protection,
                     &format!("account {account} is already protected in {name}"),
@@ -47,16 +40,6 @@ pub(super) async fn protect(
                     },
                 ));
             }
-        }
-
-        for (account, _) in stored
-            .iter()
-            .filter(|(account, partners)| !partners.is_empty() && !listed.contains(account))
-        {
-            report.warn(format!(
-                "account {account} is not in protected_accounts, but stays protected in {name}. To turn that off, run \
-                 `kmsctl -c {name} accounts unprotect {account}`."
-            ));
         }
     }
 

@@ -23,7 +23,7 @@ pub(super) async fn bootstrap(
     let name = region.name.clone();
     let serving = if region.live.is_some() {
         report.skipped(Step::Bootstrap, &format!("{name} is already bootstrapped"))?;
-        check_membership(region, report)
+        listed_members(region)
     } else {
         create(installation, region).await?;
         report.done(Step::Bootstrap, &format!("bootstrapped {name}"))?;
@@ -70,7 +70,7 @@ async fn create(installation: &Installation, region: &mut Region) -> Result<(), 
 }
 
 /// Waits until these nodes of the region `name` have its log and serve requests.
-async fn wait_until_serving(
+pub(super) async fn wait_until_serving(
     installation: &Installation,
     name: &str,
     nodes: &[Node],
@@ -78,7 +78,17 @@ async fn wait_until_serving(
     let goal = format!("the nodes of {name} to serve");
     let statuses = installation.retry(&goal, async || {
         let statuses = query_nodes(installation, nodes).await?;
+        let members = super::membership::members(&statuses);
         for (node, status) in &statuses {
+            // A node that has moved may not serve until its region knows the new address.
+            let address = node.address(Listener::Raft);
+            if members
+                .iter()
+                .any(|member| member.node_id == node.id && member.raft_address != address)
+            {
+                continue;
+            }
+
             let reason = status.not_serving_reason.as_deref();
             ready_if(reason.is_none() && !status.incarnation.is_empty(), || {
                 format!(
@@ -128,31 +138,19 @@ async fn send_bootstrap(installation: &Installation, region: &Region) -> Result<
     installation.retry(&goal, attempt).await
 }
 
-/// Returns the nodes that are Raft members, and warns where the membership differs from the topology.
-fn check_membership(region: &Region, report: &mut Report) -> Vec<Node> {
-    let name = &region.name;
+/// Returns the topology's nodes that are Raft members, with the disk on which they joined.
+pub(super) fn listed_members(region: &Region) -> Vec<Node> {
     let members = super::membership::members(&region.nodes);
-    let mut serving = Vec::new();
+    let mut nodes = Vec::new();
     for (node, status) in &region.nodes {
-        match members.iter().find(|member| member.node_id == node.id) {
-            Some(member) if member.store_id == status.store_id => serving.push(node.clone()),
-            Some(_) => report.warn(format!("{node} has lost its disk. Follow docs/runbooks/lost-node.md.")),
-            None => report.warn(format!(
-                "{node} is not a member of its region. If it is new, run: kmsctl --context {name} region add-node {}={}",
-                node.id,
-                node.address(Listener::Raft)
-            )),
+        if members
+            .iter()
+            .any(|member| member.node_id == node.id && member.store_id == status.store_id)
+        {
+            nodes.push(node.clone());
         }
     }
-    for member in members {
-        if region.nodes.iter().all(|(node, _)| node.id != member.node_id) {
-            report.warn(format!(
-                "node {} is a member of {name}, but is not in the topology.",
-                member.node_id
-            ));
-        }
-    }
-    serving
+    nodes
 }
 
 /// Pins every region in every other region. Existing pins are left as they are.
@@ -165,13 +163,7 @@ pub(super) async fn pair(
     report: &mut Report,
 ) -> Result<(), Failure> {
     for region in regions.iter() {
-        let name = &region.name;
-        let is_witness = region.live()?.identity.witness();
-        if is_witness != installation.topology.is_witness(name) {
-            return Err(Failure::PartlyDone(format!(
-                "{name} was created with witness = {is_witness}, which cannot change. Restore that setting, or add a new region."
-            )));
-        }
+        super::guards::check_witness(installation, region)?;
     }
     check_approvals(installation, regions).await?;
 

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::aws_files::AwsFiles;
+use super::compare::{Action, Difference};
 use super::installation::Installation;
 use super::shell_word;
 use crate::failure::Failure;
@@ -67,32 +68,92 @@ impl Report {
         }
     }
 
-    /// Prints the summary. `ready` is `None` after a failure, when only the completed steps are reported.
-    pub(super) fn finish(&self, ready: Option<&Installation>) -> Result<(), Failure> {
-        let mut value = json!({
-            "Ready": ready.is_some(),
+    fn to_json(&self, differences: &[Difference]) -> Value {
+        let described = differences.iter().map(|difference| {
+            json!({
+                "Action": difference.action.name(),
+                "Region": difference.region,
+                "NodeId": difference.node.as_ref().map(|(id, _)| id),
+                "Host": difference.node.as_ref().map(|(_, host)| host),
+                "Message": difference.message,
+            })
+        });
+
+        // Scripts for earlier releases look for differences among the warnings, and start their balancers
+        // once the nodes are ready.
+        let of_nodes = differences
+            .iter()
+            .filter(|difference| difference.action != Action::Balancer);
+        let messages: Vec<&String> = of_nodes.map(|difference| &difference.message).collect();
+        let is_ready = messages.is_empty();
+        let warnings: Vec<&String> = self.warnings.iter().chain(messages).collect();
+        json!({
+            "Ready": is_ready,
             "Changed": self.has_changes(),
             "Steps": self.steps,
-            "Warnings": self.warnings,
-        });
-        let Some(installation) = ready else {
-            return match self.format {
-                Format::Table => Ok(()),
-                Format::Json => output::print_text(&output::json_text(&value)),
-            };
-        };
+            "Warnings": warnings,
+            "Differences": Vec::from_iter(described),
+        })
+    }
 
-        let config = installation.config.clone();
+    fn to_text(&self, differences: &[Difference]) -> String {
+        let mut text = String::new();
+        for warning in &self.warnings {
+            text += &format!("\nWarning: {warning}\n");
+        }
+
+        if !differences.is_empty() {
+            text += "\nThe installation differs from the topology. These steps remain:\n";
+        }
+        for difference in differences {
+            text += &format!(
+                "{:<8} {}\n",
+                difference.action.name().to_lowercase(),
+                difference.message
+            );
+        }
+        text
+    }
+
+    /// Prints the steps that were completed before a failure. The differences are then unknown.
+    pub(super) fn finish_failed(&self) -> Result<(), Failure> {
+        let mut value = self.to_json(&[]);
+        value["Ready"] = json!(false);
+        value["Differences"] = Value::Null;
+        match self.format {
+            Format::Table => Ok(()),
+            Format::Json => output::print_text(&output::json_text(&value)),
+        }
+    }
+
+    /// Prints the result of `--dry-run`.
+    pub(super) fn finish_dry_run(&self, differences: &[Difference]) -> Result<(), Failure> {
+        let mut text = self.to_text(differences);
+        if differences.is_empty() {
+            text += "\nThe installation matches the topology.\n";
+        }
+        output::print(self.format, &self.to_json(differences), || {
+            text.trim_start().to_owned()
+        })
+    }
+
+    /// Prints the remaining steps, and how to use the installation.
+    pub(super) fn finish(
+        &self,
+        installation: &Installation,
+        differences: &[Difference],
+    ) -> Result<(), Failure> {
+        let config = &installation.config;
+        let mut value = self.to_json(differences);
         value["KmsctlConfig"] = json!(config.display().to_string());
-        let mut text: String = self
-            .warnings
-            .iter()
-            .map(|warning| format!("\nWarning: {warning}\n"))
-            .collect();
-        text += &format!(
-            "\nThe installation is ready. To check it, run:\n  export KMSCTL_CONFIG={}\n  kmsctl status\n",
-            shell_word(&config)
-        );
+
+        let mut text = self.to_text(differences);
+        text += if differences.is_empty() {
+            "\nThe installation is ready. To check it, run:\n"
+        } else {
+            "\nTo check the installation, run:\n"
+        };
+        text += &format!("  export KMSCTL_CONFIG={}\n  kmsctl status\n", shell_word(config));
 
         let aws = AwsFiles::new(installation);
         if aws.credentials.exists() {

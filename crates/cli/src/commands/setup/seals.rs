@@ -13,6 +13,7 @@ use kms_setup::seals::RegionSeals;
 use kms_setup::topology::{Node, Topology};
 use zeroize::Zeroizing;
 
+use super::compare::{Call, Difference};
 use super::guards::{RESTORE, check_identity, refuse};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
@@ -20,7 +21,7 @@ use super::survey::{CALL_TIMEOUT, NodeStatus, Region, query_nodes};
 use super::{shell_word, usage, uses_generated_root_key};
 use crate::failure::Failure;
 
-fn is_sealed(status: &RegionStatusResponse) -> bool {
+pub(super) fn is_sealed(status: &RegionStatusResponse) -> bool {
     status.seals.as_ref().is_some_and(|seals| seals.sealed)
 }
 
@@ -34,12 +35,33 @@ fn stored_root_keys(status: &RegionStatusResponse) -> BTreeSet<&str> {
     stored.map(|seal| seal.root_key_id.as_str()).collect()
 }
 
-pub(super) fn root_key(status: &RegionStatusResponse) -> Option<&str> {
+fn root_key(status: &RegionStatusResponse) -> Option<&str> {
     status.seals.as_ref()?.root_key_id.as_deref()
 }
 
-/// Copies each region's seals to its sealed nodes that have none.
-pub(super) async fn distribute(installation: &Installation, report: &mut Report) -> Result<(), Failure> {
+/// Returns the node's seal of this name for its current root key.
+pub(super) fn current_seal<'a>(status: &'a RegionStatusResponse, name: &str) -> Option<&'a SealStatus> {
+    seals_of(status).find(|seal| seal.name == name && Some(seal.root_key_id.as_str()) == root_key(status))
+}
+
+/// Lists the copies that [`distribute`] would make. Until then, those nodes are sealed and report nothing.
+pub(super) async fn compare(
+    installation: &Installation,
+    report: &mut Report,
+) -> Result<Vec<Difference>, Failure> {
+    let mut differences = Vec::new();
+    for (source, node) in plan_copies(installation, report).await? {
+        let message = format!(
+            "{node} needs the seals of node {} before anything else can be compared.",
+            source.id
+        );
+        differences.push(Difference::call(Call::AddSeal, message).in_region(&node.region));
+    }
+    Ok(differences)
+}
+
+/// Returns each sealed node that has no seals, after the node whose seals it should get.
+async fn plan_copies(installation: &Installation, report: &mut Report) -> Result<Vec<(Node, Node)>, Failure> {
     let nodes = installation.topology.nodes().map_err(usage)?;
     let statuses = installation.retry("all nodes to respond", async || {
         query_nodes(installation, &nodes).await
@@ -59,7 +81,7 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
             .filter(|(_, status)| stored_root_keys(status).is_empty())
         {
             if is_sealed(status) {
-                copies.push((source, node));
+                copies.push((source.clone(), node.clone()));
                 continue;
             }
             // A node that its root key file has unsealed accepts seals only from `seal add`. A later step
@@ -77,9 +99,13 @@ pub(super) async fn distribute(installation: &Installation, report: &mut Report)
             }
         }
     }
+    Ok(copies)
+}
 
-    for (source, node) in copies {
-        copy_seals(installation, source, node).await?;
+/// Copies each region's seals to its sealed nodes that have none.
+pub(super) async fn distribute(installation: &Installation, report: &mut Report) -> Result<(), Failure> {
+    for (source, node) in plan_copies(installation, report).await? {
+        copy_seals(installation, &source, &node).await?;
         report.done(
             Step::Seals,
             &format!("copied the seals of node {} to {node}", source.id),

@@ -15,6 +15,7 @@ use kms_setup::certificates::Certificate;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::commands::region::status::query_node;
+use crate::commands::setup::differences;
 use crate::config::Context;
 use crate::connection::{Connection, expiry_in_error};
 use crate::exit_code::ExitCode;
@@ -82,12 +83,13 @@ fn own_certificates(context: &Context) -> Vec<OwnCertificate> {
         .collect()
 }
 
-/// Adds the time and the session's options to the observations of the contexts.
+/// Adds the time, the session's options and the differences from the topology to the observations of the contexts.
 pub(in crate::commands) fn observations(
     session: &Session,
     contexts: Vec<ContextObservation>,
 ) -> Observations {
     Observations {
+        differences: differences::for_status(session.config_path(), &contexts),
         contexts,
         http_endpoints: Vec::new(),
         now_s: jiff::Timestamp::now().as_second(),

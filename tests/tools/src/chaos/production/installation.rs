@@ -231,6 +231,7 @@ impl Installation {
         for file in fs::read_dir(self.generated(node).join("tls"))? {
             self.install_file(node, &Path::new("tls").join(file?.file_name()))?;
         }
+        self.install_file(node, Path::new("stamp.toml"))?;
         self.install_file(node, Path::new("kmsd.toml"))
     }
 

@@ -199,14 +199,14 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
             operator.journal.note("starting all nodes that are down");
             return start_all_nodes(&cluster);
         }
-        "restart_would_fail" => {
+        "restart_would_fail" | "topology_differs" => {
             operator
                 .journal
                 .note(&format!("installing the folders of {region}"));
-            let nodes = cluster.nodes_of(region);
-            return nodes
-                .iter()
-                .try_for_each(|node| operator.installation.install(node));
+            for node in cluster.nodes_of(region) {
+                operator.installation.install(&node)?;
+            }
+            Vec::from_iter((problem.code == "topology_differs").then(|| APPLY.to_owned()))
         }
         "seal_failing" => {
             operator
