@@ -2,6 +2,7 @@
 
 mod apply;
 mod certificates;
+mod changes;
 mod generated;
 mod kmip;
 pub(crate) mod manual;

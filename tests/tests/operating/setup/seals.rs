@@ -23,7 +23,7 @@ fn verify(node: u16, options: &str) -> String {
     format!("kmsd verify-backup --config {} {options}", config(node))
 }
 
-fn hsm_section(hsm: &SoftHsm, pin_file: &Path) -> String {
+pub(super) fn hsm_section(hsm: &SoftHsm, pin_file: &Path) -> String {
     let member = hsm.member();
     let mut section = format!(
         "[seal.hsm]\nprovider = \"pkcs11\"\nmodule = {:?}\ntoken_label = \"hsm-a\"\npin_file = {pin_file:?}\n\
