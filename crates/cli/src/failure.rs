@@ -73,6 +73,12 @@ pub(crate) enum Failure {
     /// A rotation has not ended in time, or no node serves.
     #[error("{0}")]
     RotationWaiting(String),
+    /// A node on which a restart depends is not ready.
+    #[error("{0}")]
+    NodeNotReady(String),
+    /// A node's restart is not safe. The message includes what to do next.
+    #[error("{0}")]
+    RestartRefused(String),
     /// A step of `kmsctl setup apply` timed out. The message includes what to do next.
     #[error("{0}")]
     SetupTimedOut(String),
@@ -186,9 +192,12 @@ impl Failure {
             | Self::NotYet(_)
             | Self::Unconfirmed(_)
             | Self::RotationWaiting(_)
+            | Self::NodeNotReady(_)
             | Self::BackupNotStored(_)
             | Self::SetupTimedOut(_) => ExitCode::Unavailable,
-            Self::PartlyDone(_) | Self::KeyStoreNotConnected(_) => ExitCode::Conflict,
+            Self::PartlyDone(_) | Self::RestartRefused(_) | Self::KeyStoreNotConnected(_) => {
+                ExitCode::Conflict
+            }
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) | Self::NoBatches => ExitCode::Refused,
             Self::LinesFailed(_) => ExitCode::LinesFailed,
@@ -254,7 +263,7 @@ Self::Service {
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::SetupTimedOut(_) | Self::SetupUntrusted(_) | Self::Unconfirmed(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
-            Self::RotationWaiting(_) => Some("run `kmsctl status` to see what to do".to_owned()),
+            Self::RotationWaiting(_) | Self::NodeNotReady(_) => Some("run `kmsctl status` to see what to do".to_owned()),
             Self::KeyStoreNotConnected(_) => Some(
                 "run `kmsctl key-stores status` as an operator to see the cause; then disconnect the key store, \
                  fix the cause and connect again"
@@ -281,6 +290,7 @@ Self::Service {
             Self::NotConfirmed
             | Self::Interrupted
             | Self::PartlyDone(_)
+| Self::RestartRefused(_)
             | Self::Local { .. }
             | Self::Damaged(_)
             | Self::ArchiveIncomplete(_)

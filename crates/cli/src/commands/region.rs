@@ -5,6 +5,7 @@ pub(super) mod hierarchy;
 mod narrow;
 mod nodes;
 mod pair;
+mod restart;
 pub(super) mod status;
 
 use std::time::Duration;
@@ -91,6 +92,10 @@ Example:
         #[arg(long = "to", value_name = "NODE_ID")]
         target_node_id: Option<u64>,
     },
+    /// Check that a node can be restarted safely
+    CheckRestart(restart::CheckRestart),
+    /// Wait until a node has caught up with its region, such as after a restart
+    WaitForNode(restart::WaitForNode),
     /// Finish an upgrade by enabling the features of the new version
     #[command(after_help = "\
 All nodes must be reachable and run the new version. This cannot be undone: earlier versions cannot read
@@ -143,6 +148,8 @@ impl RegionCommand {
             Self::SetAddress { node } => nodes::set_address(session, node).await,
             Self::RemoveNode { node_id, yes } => nodes::remove(session, *node_id, *yes).await,
             Self::TransferLeader { target_node_id } => nodes::transfer_leader(session, *target_node_id).await,
+            Self::CheckRestart(command) => command.run(session).await,
+            Self::WaitForNode(command) => command.run(session).await,
             Self::RaiseFeatureLevel { feature_level, yes } => {
                 nodes::raise_feature_level(session, *feature_level, *yes).await
             }

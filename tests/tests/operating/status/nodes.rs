@@ -38,6 +38,15 @@ async fn node_problems_are_reported_with_their_severity() -> anyhow::Result<()> 
 
     cluster.kill(&nodes[2])?;
     expect_problem(&cluster, "node_down", US, AT_MOST_WARNINGS).await?;
+    for (command, id, reason) in [
+        ("check-restart", "1", "would lose its quorum"),
+        ("wait-for-node", "3", "node 3 does not respond"),
+    ] {
+        let error = cluster
+            .kmsctl(&["region", command, id, "--wait", "2s"])
+            .unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
     cluster.kill(&nodes[1])?;
     expect_problem(&cluster, "no_quorum", US, FAILING).await?;
     cluster.start(&nodes[1])?;
@@ -86,6 +95,13 @@ async fn builds_of_the_same_feature_level_are_reported_as_mixed() -> anyhow::Res
     assert!(text.contains(" MIXED\n"), "{text}");
     for commit in [commit.as_str(), OTHER_COMMIT] {
         assert!(text.contains(&format!("commit {commit}: {US}\n")), "{text}");
+    }
+
+    let installed = format!("kmsd {} (commit {commit})", env!("CARGO_PKG_VERSION"));
+    for (id, verdict) in [("1", "needs no restart"), ("3", "can be restarted")] {
+        cluster.kmsctl(&["region", "wait-for-node", id])?;
+        let printed = cluster.kmsctl(&["region", "check-restart", id, "--if-outdated", &installed])?;
+        assert!(printed.contains(verdict), "{printed}");
     }
     cluster.passed();
     Ok(())
