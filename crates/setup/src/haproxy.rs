@@ -59,7 +59,11 @@ pub(crate) fn haproxy_config(
     endpoint: &Endpoint,
     balancer: &Balancer,
 ) -> anyhow::Result<String> {
-    let mut text = GLOBAL.to_owned();
+    let mut text = String::new();
+    if let Some(machines) = &endpoint.machines {
+        writeln!(text, "# Install this file on {}.", machines.join(", "))?;
+    }
+    text += GLOBAL;
     if !topology.is_development() {
         text += PRODUCTION;
     }

@@ -1,6 +1,7 @@
 //! The files of an installation: its topology, and the certificate authorities (CAs), certificates, root keys
 //! and configurations that `kmsctl setup` generates from it. This crate contacts no node.
 
+mod ansible;
 pub mod certificates;
 pub mod expected;
 pub mod files;

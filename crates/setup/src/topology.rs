@@ -68,6 +68,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # grpc_port = 7101              # Optional: HAProxy's port for gRPC callers [default: 7101]
 # kmip_port = 5696              # Optional: for KMIP clients, with kmip = true [default: 5696]
 # bind = "0.0.0.0"              # Optional: the address on which HAProxy listens [default: all]
+# machines = ["lb.example.com"] # Optional: where the Ansible playbook installs HAProxy [default: host]
 # [balancer]                    # Optional: writes REGION/haproxy.cfg for each endpoint
 # networks = ["10.0.9.0/28"]    # Connections from these networks must use the PROXY protocol
 # source = "10.0.9.1"           # Optional: the address from which HAProxy connects

@@ -7,6 +7,7 @@
 //! OUT/<region>/root.key                    the region's root key, unless the topology configures its seals
 //! OUT/<region>/node-<id>/                  one node's kmsd.toml, stamp.toml, root.key and tls/
 //! OUT/<region>/haproxy.cfg                 the load balancer of the region's shared host name
+//! OUT/inventory.json                       the machines, for Ansible
 //! OUT/kmip/<scope>/<user>/                 the files of a KMIP client, from `kmsctl kmip clients add`
 //! OUT/<role>s/<name>/                      the kmsctl.toml and certificates of an operator, auditor or viewer
 //! ```
@@ -20,6 +21,7 @@ mod people;
 
 pub use people::{awaited_requests, leftover_certificates, operator_folder};
 
+use crate::ansible::write_inventory;
 use crate::certificates::{
     AUTHORITY_VALID_FOR, Authority, Certificate, MARK, RevocationList, has_authority_key_identifier,
 };
@@ -112,6 +114,7 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     for region in topology.regions.keys() {
         writer.region(region)?;
     }
+    write_inventory(topology, &paths.out)?;
     for profile in topology.personal_profiles() {
         writer.issue(&profile)?;
     }

@@ -201,7 +201,8 @@ fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
     format!(
         "To restore a region, continue with its runbook instead of these steps.\n\
          1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
-         kmsd run --config kmsd.toml\n{init}\
+         kmsd run --config kmsd.toml\n   \
+         The Ansible playbook can do this, with inventory.json (docs/operations/ansible.md).\n{init}\
          2. When all nodes are running, finish the installation:\n   {apply}\n"
     )
 }

@@ -18,6 +18,8 @@ pub(crate) struct Endpoint {
     kmip_port: Option<u16>,
     /// The local address on which HAProxy listens.
     pub(crate) bind: Option<IpAddr>,
+    /// See [`Endpoint::machines`].
+    pub(crate) machines: Option<Vec<String>>,
 }
 
 /// The `[stand_in]` section, which is copied into the configuration of the listed regions' nodes.
@@ -49,6 +51,15 @@ impl Endpoint {
     /// Returns the host as certificates name it.
     pub(crate) fn host(&self) -> String {
         without_brackets(&self.host)
+    }
+
+    /// Returns the machines that run the region's HAProxy.
+    pub(crate) fn machines(&self) -> BTreeSet<String> {
+        let machines = self
+            .machines
+            .as_deref()
+            .unwrap_or(std::slice::from_ref(&self.host));
+        machines.iter().map(|machine| without_brackets(machine)).collect()
     }
 
     pub(crate) fn port(&self) -> u16 {
@@ -115,6 +126,16 @@ impl Topology {
                 self.kmip || endpoint.kmip_port.is_none(),
                 "endpoints.{region}.kmip_port has no effect without kmip = true"
             );
+            if let Some(machines) = &endpoint.machines {
+                ensure!(
+                    self.balancer.is_some(),
+                    "endpoints.{region}.machines has no effect without a [balancer] section"
+                );
+                ensure!(
+                    !machines.is_empty() && machines.iter().all(|machine| is_host(machine)),
+                    "endpoints.{region}.machines must list at least one machine, each in the same format as host"
+                );
+            }
 
             let kmip_port = self.kmip.then(|| endpoint.kmip_port());
             let grpc_port = self.balancer.as_ref().map(|_| endpoint.grpc_port());

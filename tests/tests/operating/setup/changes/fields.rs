@@ -73,6 +73,10 @@ const CASES: &[(&str, &str)] = &[
     ("endpoints.us-east-1.grpc_port = PORT9", NEW_BALANCER_FILE),
     ("endpoints.us-east-1.kmip_port = PORT9", NEW_BALANCER_FILE),
     ("endpoints.us-east-1.bind = '127.0.0.3'", NEW_BALANCER_FILE),
+    (
+        "endpoints.us-east-1.machines = ['lb.localhost']",
+        NEW_BALANCER_FILE,
+    ),
     ("balancer.source = '127.0.0.2'", NEW_BALANCER_FILE),
     (
         "balancer.networks = ['127.0.0.3/32']",

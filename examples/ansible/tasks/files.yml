@@ -1,0 +1,96 @@
+---
+- name: List the installed files
+  ansible.builtin.find:
+    paths: [/etc/concord]
+    hidden: true
+    recurse: true
+    depth: 2
+    get_checksum: true
+  register: concord_found
+
+- name: Install the files that differ
+  vars:
+    folder: "{{ inventory_dir }}/{{ concord_folder }}"
+    config: "{{ lookup('file', folder ~ '/kmsd.toml', rstrip=false) }}"
+    installed: "{{ concord_found.files | items2dict(key_name='path', value_name='checksum') }}"
+    is_new: "{{ '/etc/concord/kmsd.toml' not in installed }}"
+  block:
+    - name: List the files of the node's folder
+      ansible.builtin.find:
+        paths: ["{{ folder }}", "{{ folder }}/tls"]
+        # A node replaces or deletes its root.key when its seals change, so only a new node gets one.
+        excludes: "{{ ['kmsd.toml*'] + ([] if is_new else ['root.key']) }}"
+        get_checksum: true
+      delegate_to: localhost
+      become: false
+      register: concord_wanted
+
+    # Both this playbook and `cp -R` leave the hidden copy. Dropping an edit could drop a seal or the approvals.
+    - name: Check that nobody has edited kmsd.toml on the machine
+      ansible.builtin.assert:
+        that: >-
+          installed['/etc/concord/kmsd.toml'] in [
+            installed.get('/etc/concord/.kmsd.toml.generated'),
+            config | hash('sha1')]
+        fail_msg: >-
+          /etc/concord/kmsd.toml may have been edited. Compare it with {{ folder }}/kmsd.toml, move its settings to the
+          topology, run `kmsctl setup`, and run the playbook with -e concord_replace_edits=true.
+        quiet: true
+      when: not is_new and not concord_replace_edits | default(false) | bool
+
+    - name: Read which node is installed
+      ansible.builtin.command:
+        argv: [grep, -E, -m, "3", "^(cluster|region|node_id) *=", /etc/concord/kmsd.toml]
+      register: concord_identity
+      changed_when: false
+      check_mode: false
+      when: not is_new
+
+    # Overwriting the private keys of another node would take that node out of its region.
+    - name: Check that the machine has no other node's files
+      ansible.builtin.assert:
+        that: concord_identity.stdout_lines is subset(config.splitlines())
+        fail_msg: "/etc/concord belongs to another node: {{ concord_identity.stdout_lines | join(', ') }}"
+        quiet: true
+      when: not is_new
+
+    - name: Create the configuration folders
+      ansible.builtin.file:
+        path: "{{ item }}"
+        state: directory
+        owner: kmsd
+        group: kmsd
+        mode: "0750"
+      loop: [/etc/concord, /etc/concord/tls]
+      when: is_new
+
+    - name: Install the certificates and secrets
+      vars:
+        destination: /etc/concord/{{ item.path | relpath(folder) }}
+      ansible.builtin.copy:
+        src: "{{ item.path }}"
+        dest: "{{ destination }}"
+        owner: kmsd
+        group: kmsd
+        mode: "0600"
+      loop: "{{ concord_wanted.files | sort(attribute='path') }}"
+      loop_control:
+        label: "{{ destination }}"
+      when: installed.get(destination) != item.checksum
+      diff: false
+
+    - name: Install kmsd.toml and its hidden copy
+      ansible.builtin.copy:
+        src: "{{ folder }}/kmsd.toml"
+        dest: /etc/concord/{{ item }}
+        owner: kmsd
+        group: kmsd
+        mode: "0640"
+        backup: "{{ item == 'kmsd.toml' }}"
+        validate: kmsd check-config --config %s
+      loop: [kmsd.toml, .kmsd.toml.generated]
+      when: installed.get('/etc/concord/' ~ item) != config | hash('sha1')
+
+- name: Check the files with the installed version
+  ansible.builtin.command: runuser -u kmsd -- kmsd check-config --files --config /etc/concord/kmsd.toml
+  changed_when: false
