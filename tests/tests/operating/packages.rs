@@ -1,5 +1,7 @@
 //! Installs the output of `scripts/package` into empty root directories, and runs each.
 
+mod first_day;
+mod hosts;
 mod image;
 mod machine;
 mod release;

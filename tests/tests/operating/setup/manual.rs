@@ -1,5 +1,5 @@
-//! Runs the `sh` blocks of docs/operations/setup.md as printed. Only the topology is adapted: each region
-//! keeps its first node, on loopback.
+//! Installs the runbooks' three regions by hand, with the `sh` blocks of docs/operations/setup.md as printed.
+//! Only the topology is adapted: each region keeps its first node, on loopback.
 
 use super::Nodes;
 use super::runbooks::ADD_REGION;
@@ -12,6 +12,7 @@ use kms_harness::summary::skipped;
 use kms_harness::test_cluster::binaries;
 
 const PAGE: &str = include_str!("../../../../docs/operations/setup.md");
+const RUNBOOKS: &str = include_str!("../../../../docs/runbooks/README.md");
 
 /// Returns the language and the text of each fenced block of a page.
 pub(crate) fn code_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -32,8 +33,15 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
     let mut nodes = Nodes::default();
     let mut topology = "mode = \"development\"\ndata_dir = \"data\"\n".to_owned();
     let (mut port, mut exports, mut output, mut commands) = (ports.base(), String::new(), String::new(), 0);
-    let (first, rest) = PAGE.split_once("## Root keys").context("no such heading")?;
-    for (language, text) in [first, ADD_REGION, rest].into_iter().flat_map(code_blocks) {
+    let (_, rest) = PAGE.split_once("### 2. Generate").context("no second step")?;
+    let (steps, rest) = rest.split_once("## Set up two sites").context("no two sites")?;
+    let (_, rest) = rest.split_once("## Root keys").context("no root keys")?;
+    let (_, conventions) = RUNBOOKS.split_once("## Conventions").context("no conventions")?;
+    let mut all_output = String::new();
+    for (language, text) in [conventions, steps, ADD_REGION, rest]
+        .into_iter()
+        .flat_map(code_blocks)
+    {
         match language {
             "toml" => {
                 assert!(commands <= 4, "three regions took {commands} commands");
@@ -53,6 +61,7 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
             "sh" => {
                 commands += text.lines().count();
                 output = shell(&folder, &format!("{exports}{text}")).await?;
+                all_output += &output;
                 exports.extend(
                     text.split_inclusive('\n')
                         .filter(|line| line.starts_with("export ")),
@@ -67,6 +76,13 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
             }
             _ => {}
         }
+    }
+    for step in [
+        "bootstrapped ap-southeast-1",
+        "paired eu-west-1 and us-east-1",
+        "formed the council of ap-southeast-1, eu-west-1, us-east-1",
+    ] {
+        assert!(all_output.contains(step), "{all_output}");
     }
     let council = shell(&folder, &format!("{exports}kmsctl -c us-east-1 council status")).await?;
     assert!(council.contains("sa-east-1"), "{council}");
