@@ -67,7 +67,8 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
 
     let page = include_str!("../../../docs/runbooks/prepare.md").replace("KEY_ID", &key);
     documented_commands::run(&cluster, &page, "## 1. Check the council").await?;
-    let linked = documented_commands::run(&cluster, &page, "## 3. Link the keys").await?;
+    let linked =
+        documented_commands::run(&cluster, &page, "## 3. Replicate and link any multi-Region keys").await?;
     let taken: Vec<&str> = linked
         .lines()
         .filter(|line| line.contains("alias/orders"))
