@@ -46,10 +46,11 @@ pub(super) fn generate_pair(
 
 pub(super) fn generate(session: &Session, label: &str) -> Result<Response, Failure> {
     let both = [Attribute::Token(true), Attribute::Label(label.into()), new_id()?];
-    // The token chooses `CKA_PRIVATE` of the public key, because AWS CloudHSM accepts only its default.
-    let public = [&both[..], &[Attribute::Encrypt(true)]].concat();
     let private = [&both[..], &[Attribute::Private(true), Attribute::Decrypt(true)]].concat();
-    let (public, _) = generate_pair(session, &public, &private)?;
+
+    // The public key is used only in software, so the token chooses its attributes. AWS CloudHSM accepts only
+    // its default `CKA_PRIVATE`, and tpm2-pkcs11 refuses `CKA_ENCRYPT` for a pair that cannot sign.
+    let (public, _) = generate_pair(session, &both, &private)?;
     public_key(session, public)
 }
 
