@@ -148,7 +148,8 @@ impl AdminCall {
                 OperationError::Unavailable(_) => error,
                 _ => conflict(format!(
                     "a seal named \"{name}\" already exists, and does not open: {error}. Repair it, or add its \
-                     replacement under another name"
+                     replacement under another name. If this node has a new token of its own, such as a TPM, first \
+                     run `kmsctl --endpoint ADMIN_URL seal remove {name}` for this node alone"
                 )),
             });
         }

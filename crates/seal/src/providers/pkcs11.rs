@@ -121,23 +121,21 @@ impl Hsm {
         copy: &Pkcs11Copy,
         key_label: &str,
     ) -> Result<Zeroizing<Vec<u8>>> {
+        // This comes first, because tpm2-pkcs11 leaves a session unusable after decrypting with a wrong key.
+        let keys = token.rsa_public_keys(key_label, false).await;
+        let has_other_keys = keys.is_ok_and(|keys| {
+            keys.iter()
+                .all(|key| digest(&SHA256, key).as_ref() != copy.public_key_sha256)
+        });
+
         let error = match token.rsa_decrypt(key_label, copy.hash, &copy.ciphertext).await {
             Ok(plaintext) => return Ok(plaintext),
             Err(error) => error,
         };
         let token_label = &self.settings.token_label;
-        let are_others = |keys: Vec<Vec<u8>>| {
-            keys.iter()
-                .all(|key| digest(&SHA256, key).as_ref() != copy.public_key_sha256)
-        };
         let problem = match error.cause {
             Cause::KeyNotFound => format!("token {token_label:?} has no key {key_label:?}"),
-            Cause::Refused
-                if token
-                    .rsa_public_keys(key_label, false)
-                    .await
-                    .is_ok_and(are_others) =>
-            {
+            Cause::Refused | Cause::Busy | Cause::SessionStuck if has_other_keys => {
                 format!(
                     "the key {key_label:?} in token {token_label:?} is not the one that the seal was created with"
                 )
