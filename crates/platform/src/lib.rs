@@ -15,6 +15,7 @@ pub mod file_system;
 pub mod identity;
 pub mod logging;
 pub mod memory;
+pub mod node_user;
 pub mod object_stores;
 pub mod previous_kms;
 pub mod proxy_protocol;

@@ -2,6 +2,7 @@
 //! the loss of every disk.
 
 mod changes;
+mod node_user;
 mod site;
 
 use super::WITHIN;

@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use kms_keyring::seal::offline::seals_of;
 use kms_platform::config::{Config, Memory, Mode};
 use kms_platform::memory;
+use kms_platform::node_user::NodeUser;
 use kms_seal::{
     ENCODED_BYTES_MAX, Passphrase, Provider, Quorum, RootKey, Seal, SealConfig, SealError, SealName, Seals,
     Settings, Share, create_root_key_file, decode_seals, input,
@@ -101,7 +102,7 @@ impl Init {
         let planned = self.plan(&config.seal)?;
 
         let root = generate();
-        let created = crate::runtime()?.block_on(Box::pin(self.create(&config, &seals, planned, &root)));
+        let created = self.create(&config, &seals, planned, &root);
         if let Err(error) = created {
             // This deletes any root key file that was written, so that the command can be repeated.
             drop(seals.remove_root_key(root.id()));
@@ -150,36 +151,49 @@ impl Init {
     }
 
     /// Creates the seals. Nothing is stored until every provider has worked and the operator has the shares.
-    async fn create(
+    fn create(
         &self,
         config: &Config,
         seals: &Seals,
         planned: Vec<(SealName, Settings)>,
         root: &RootKey,
     ) -> anyhow::Result<()> {
+        let user = NodeUser::find(&config.data_dir).context("cannot look up the data folder's owner")?;
+
         let mut created = Vec::new();
         let mut sets = Vec::new();
         for (name, settings) in planned {
             let label = format!("{} seal \"{name}\"", settings.provider());
             let seal = match settings {
                 Settings::File { .. } => continue,
-                Settings::Shamir(quorum) => seals.create_shares(name, root, quorum).map(|(seal, shares)| {
+                Settings::Shamir(quorum) => {
+                    let (seal, shares) = seals.create_shares(name, root, quorum).context(label.clone())?;
                     sets.push((label.clone(), shares));
-                    seal
-                }),
+                    Ok(seal)
+                }
                 Settings::Passphrase => {
-                    passphrase_seal(seals, name, root, self.read_passphrase(&label)?).await
+                    block_on(passphrase_seal(seals, name, root, self.read_passphrase(&label)?))
                 }
                 // A region without a root key has no keys, so a KMS that responds is another one.
-                Settings::Pkcs11(_) | Settings::Kms(_) => seals.prepare(&name, root, &|_| false).await,
+                Settings::Pkcs11(_) | Settings::Kms(_) => {
+                    as_node(user.as_ref(), || block_on(seals.prepare(&name, root, &|_| false)))
+                }
             };
             created.push(seal.context(label)?);
         }
+
         for (label, shares) in &sets {
             self.deliver(config, label, shares)?;
         }
-        for (name, _) in config.seal.files() {
-            seals.create(name, root, &|_| false).await?;
+
+        for (name, path) in config.seal.files() {
+            // The node's user need not be able to write in the file's folder.
+            let seal = block_on(seals.create(name, root, &|_| false))?;
+            if let Some(user) = &user {
+                user.take_file(path)
+                    .with_context(|| format!("cannot give {} to user {}", path.display(), user.name))?;
+                as_node(Some(user), || block_on(seals.open(&seal, None)).map(drop))?;
+            }
         }
         if !created.is_empty() {
             seals.install(created)?;
@@ -228,6 +242,28 @@ impl Init {
         }
         out.flush().context("cannot print the shares")
     }
+}
+
+/// Runs `work` on a new runtime, whose threads have the same user as the calling thread.
+fn block_on<T>(work: impl Future<Output = Result<T, SealError>>) -> anyhow::Result<T> {
+    Ok(crate::runtime()?.block_on(Box::pin(work))?)
+}
+
+/// Runs `work` as the node's user, because root can use files and devices that the node cannot.
+fn as_node<T: Send>(
+    user: Option<&NodeUser>,
+    work: impl FnOnce() -> anyhow::Result<T> + Send,
+) -> anyhow::Result<T> {
+    let Some(user) = user else {
+        return work();
+    };
+
+    let name = &user.name;
+    user.run(work)
+        .with_context(|| {
+            format!("cannot become user {name}, who owns the data folder; run this command as that user")
+        })?
+        .with_context(|| format!("the seal does not work for user {name}, who owns the data folder"))
 }
 
 /// Creates a passphrase seal, and tests it.
