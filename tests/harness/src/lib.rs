@@ -99,6 +99,7 @@ pub mod summary;
 pub mod terminal;
 pub mod terraform;
 pub mod test_cluster;
+pub mod tpm;
 pub mod xks_listener;
 pub mod xks_proxy;
 

@@ -7,17 +7,25 @@ use kms_harness::documented_commands::fenced_blocks;
 use kms_harness::guest::{FILES, Guest, Hardware, Tools};
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::skipped;
+use kms_harness::tpm::Tpm;
 use kms_local_cluster::dev::{EXAMPLE_ACCESS_KEY_ID, EXAMPLE_SECRET_ACCESS_KEY};
 use serde_json::{Value, json};
 
 const TEST: &str = "Docker and systemd";
 const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const CERTIFICATES: &str = include_str!("../../../../docs/operations/certificates.md");
+const SEALS: &str = include_str!("../../../../docs/operations/seals.md");
 const COMPOSE: &str = include_str!("../../../../compose.yaml");
 
 const HARDWARE: Hardware = Hardware {
     qemu: "-smp 1 -m 2048 -nic none",
     kernel: "",
+};
+
+const HARDWARE_WITH_TPM: Hardware = Hardware {
+    qemu: "-smp 1 -m 2048 -nic none -chardev socket,id=tpm,path=tpm.ctrl -tpmdev emulator,id=tpm,chardev=tpm \
+           -device tpm-tis,tpmdev=tpm",
+    kernel: "systemd.mask=docker.service systemd.mask=docker.socket systemd.mask=containerd.service",
 };
 
 /// A production region of one node, which therefore has to lock its memory.
@@ -62,6 +70,60 @@ async fn keys_outlive_restarts_under_docker_and_systemd() -> anyhow::Result<()> 
     Ok(())
 }
 
+/// At each reboot, the seal of one recipe is the only one that can open by itself.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
+async fn credential_and_tpm_each_open_a_node_after_a_reboot() -> anyhow::Result<()> {
+    let mut scratch = Scratch::new("machine-tpm")?;
+    let Some((tools, mut tpm)) = Tools::find(TEST).zip(Tpm::new(TEST, scratch.path())) else {
+        scratch.passed();
+        return Ok(());
+    };
+    let files = scratch.path().join("files");
+    make_packages(&files, None)?;
+    std::fs::write(files.join("topology.toml"), TOPOLOGY)?;
+
+    tpm.start_for_guest().await?;
+    let mut guest = Guest::boot(&tools, &HARDWARE_WITH_TPM, &files, scratch.path()).await?;
+    guest.run(&format!("cp {FILES}/topology.toml .")).await?;
+    set_up_region(&mut guest).await?;
+
+    add_seal(&mut guest, "### A systemd credential").await?;
+    guest
+        .run(&format!(
+            "{KMSCTL} seal remove file --yes\ntest ! -e /etc/concord/root.key"
+        ))
+        .await?;
+    guest.reboot().await?;
+    assert_decrypts(&mut guest).await?;
+
+    add_seal(&mut guest, "### A TPM").await?;
+    guest
+        .run("rm /etc/systemd/system/kmsd.service.d/credential.conf")
+        .await?;
+    guest.reboot().await?;
+    assert_decrypts(&mut guest).await?;
+    scratch.passed();
+    Ok(())
+}
+
+/// Runs the commands below a heading of the page on seals, and applies the section that follows them.
+async fn add_seal(guest: &mut Guest, heading: &str) -> anyhow::Result<()> {
+    guest.run(&commands(SEALS, heading)?).await?;
+
+    let section = fenced_blocks(SEALS, heading)?.remove(1).1;
+    let install = format!(
+        "echo '{section}' >> topology.toml
+        kmsctl setup topology.toml --out prod
+        cp prod/us-east-1/node-1/*.toml /etc/concord"
+    );
+    guest.run(&install).await?;
+    guest
+        .retry("kmsctl setup apply topology.toml --out prod")
+        .await
+        .map(drop)
+}
+
 /// One region encrypts. The other decrypts after a restart of the container, and again in a new container.
 async fn check_compose(guest: &mut Guest) -> anyhow::Result<()> {
     const UP: &str = "docker compose up --wait || { docker compose logs; false; }";
@@ -92,8 +154,8 @@ async fn check_compose(guest: &mut Guest) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sets up a region as the manual does. After a reboot, its node decrypts without any help.
-async fn check_package(guest: &mut Guest) -> anyhow::Result<()> {
+/// Sets up a region as the manual does, and encrypts a secret.
+async fn set_up_region(guest: &mut Guest) -> anyhow::Result<()> {
     install(guest, "Debian package").await?;
     guest.run(&commands(SETUP, "### 2. Generate the files")?).await?;
     let start = commands(SETUP, "### 3. Copy the files and start the nodes")?;
@@ -107,7 +169,13 @@ async fn check_package(guest: &mut Guest) -> anyhow::Result<()> {
         .run(&format!(
             "printf 'a secret' | {KMSCTL} encrypt {key} --out secret.enc"
         ))
-        .await?;
+        .await
+        .map(drop)
+}
+
+/// After a reboot, the node decrypts without any help.
+async fn check_package(guest: &mut Guest) -> anyhow::Result<()> {
+    set_up_region(guest).await?;
 
     guest.reboot().await?;
     assert_decrypts(guest).await?;

@@ -4,6 +4,7 @@
 mod changes;
 mod node_user;
 mod site;
+mod unattended;
 
 use super::WITHIN;
 use anyhow::ensure;
