@@ -2,6 +2,7 @@
 
 mod buckets;
 mod damage;
+mod deleted_key;
 mod disaster;
 mod histories;
 mod identity;
