@@ -51,6 +51,16 @@ impl Invariant for RotatedMaterialIsHeld {
                 else {
                     continue;
                 };
+
+                // In one entry, the owner of a protected key can take back the role, learn of a completed
+                // rotation, and request a missing copy.
+                let is_requested_afterwards = key.owner().is_some()
+                    && before.is_some_and(|held| held.is_replica())
+                    && replica.creation.is_some();
+                if is_requested_afterwards {
+                    continue;
+                }
+
                 let still_exists =
                     copy_in(there, &key.name).is_some_and(|c| c.incarnation == replica.incarnation);
                 let holds = still_exists && there.state.material(&key.name, &current).is_some();
