@@ -35,7 +35,7 @@ impl Need {
 
 pub(super) fn answer(region: &Region<'_>, problems: &[&Problem]) -> Verdict {
     let prevents_start = |problem: &Problem| match problem.code {
-        ProblemKind::RestartWouldFail => true,
+        ProblemKind::RestartWouldFail | ProblemKind::SnapshotDamaged => true,
         ProblemKind::SealFailing => problem.severity == Severity::Failing,
         _ => false,
     };

@@ -188,4 +188,10 @@ fn restart_depends_on_the_easiest_seal_that_opens() {
         health.restart_problems = vec!["no certificate".to_owned()]
     });
     expect(&world, Restart, Unsafe, "see restart_would_fail");
+
+    world.health(US, |health| {
+        health.restart_problems.clear();
+        health.snapshot_damage = Some("the snapshot file is truncated".to_owned());
+    });
+    expect(&world, Restart, Unsafe, "see snapshot_damaged");
 }

@@ -65,11 +65,12 @@ pub(super) fn check_files(node: &RegionStatusResponse) -> Result<(), Failure> {
         }
     }
 
-    match node
-        .health
-        .as_ref()
-        .and_then(|health| health.restart_problems.first())
-    {
+    match node.health.as_ref().and_then(|health| {
+        health
+            .restart_problems
+            .first()
+            .or(health.snapshot_damage.as_ref())
+    }) {
         Some(problem) => Err(refuse(problem)),
         None => Ok(()),
     }
@@ -288,6 +289,10 @@ mod tests {
         let mut node = with_changed("log");
         assert!(check_files(&node).is_ok());
         assert!(check_files(&with_changed("mode")).is_err());
+
+        health(&mut node).snapshot_damage = Some("the snapshot file is truncated".to_owned());
+        assert!(matches!(check_files(&node), Err(Failure::RestartRefused(_))));
+        health(&mut node).snapshot_damage = None;
 
         health(&mut node)
             .restart_problems
