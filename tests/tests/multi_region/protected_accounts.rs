@@ -219,7 +219,7 @@ async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<
     let grant = json!({"KeyId": key, "GranteePrincipal": format!("arn:aws:iam::{ACCOUNT}:root"), "Operations": ["Decrypt"]});
     sites.call(OWNER, "CreateGrant", grant).await?;
     sites
-        .prints("status", "us-east-1 1 (grants) + 1 (imported)")
+        .prints("status -o json", r#""grants": 1, "imported": 1"#)
         .await?;
     let scheduled = sites.call(PARTNER, "ScheduleKeyDeletion", on(&own)).await?;
     assert_eq!(scheduled["KeyState"], "PendingDeletion");
