@@ -204,7 +204,16 @@ impl Search<'_> {
     }
 
     fn gap_after(&self, observed: &Observed) -> Option<String> {
+        let last_row = observed
+            .last_state
+            .as_ref()
+            .and_then(|state| state.key(&self.key));
         let summary = match observed.deleted_at {
+            _ if last_row.is_some_and(|key| key.was_destroyed()) => {
+                "The key's last state came from a restore, and lacks any changes between the restored \
+                 backup and the key's original deletion."
+                    .to_owned()
+            }
             None => format!(
                 "The replay ends at {:.0}, before the key's deletion.",
                 timestamp(observed.log_time.0)
