@@ -132,6 +132,10 @@ impl AdminCall {
 fn is_present(state: &State, name: &KeyName) -> Result<bool, OperationError> {
     state.check_fence()?;
     match state.key(name).filter(|key| !state.is_partner_copy(key)) {
+        Some(key) if key.was_destroyed() => Err(conflict(
+            "a restore has brought the deleted key back, and it will be deleted again. To keep it, run \
+             `kmsctl disaster reprieve`, and then have its owner run `kmsctl keys cancel-deletion`",
+        )),
         Some(key) if key.deletion.is_some() => Err(conflict(
             "the key is still pending deletion: its owner can keep it with `kmsctl keys cancel-deletion`",
         )),

@@ -24,8 +24,8 @@ pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Allows the key's owner to cancel the deletion. The waiting period keeps running, because operators may
-/// neither delete keys nor bring them back.
+/// Allows the key's owner to cancel the deletion. The waiting period keeps running, because only the owner
+/// decides whether to keep the key.
 pub(crate) fn reprieve(state: &State, name: &KeyName) -> Outcome {
     let key = UsableKey::check(state, name, Operation::CancelKeyDeletion)?.key();
     let mut changes = Changes::none();
