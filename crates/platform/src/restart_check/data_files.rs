@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 
 const LOG_FILE: &str = "log.redb";
 
+/// The subfolder of the audit trail with its chain of changes, which a start also opens.
+const CHANGES_FOLDER: &str = "changes";
+
 /// The entries of the data folder that a start needs. A node can do without its image, and the snapshot, the
 /// seals and the certificates have their own checks.
 const NEEDED_ENTRIES: [&str; 4] = [LOG_FILE, "lock", "reserve", "snapshots"];
@@ -36,14 +39,10 @@ impl DataFiles {
 
     /// Returns what would prevent the next start. Blocks on disk I/O.
     pub(super) fn problems(&self) -> Vec<String> {
-        let mut paths = vec![self.data_folder.clone(), self.audit_folder.clone()];
+        let mut paths = vec![self.data_folder.clone()];
         paths.extend(NEEDED_ENTRIES.map(|name| self.data_folder.join(name)));
-        let audit_entries = fs::read_dir(&self.audit_folder).into_iter().flatten().flatten();
-        paths.extend(
-            audit_entries
-                .map(|entry| entry.path())
-                .filter(|path| is_trail_file(path)),
-        );
+        paths.extend(chain_paths(&self.audit_folder));
+        paths.extend(chain_paths(&self.audit_folder.join(CHANGES_FOLDER)));
 
         let inaccessible = paths.iter().filter_map(|path| access_problem(path));
         let mut problems = Vec::from_iter(self.replaced_log());
@@ -66,6 +65,18 @@ impl DataFiles {
 
 fn inode(path: &Path) -> Option<u64> {
     fs::metadata(path).ok().map(|metadata| metadata.ino())
+}
+
+/// Lists the folder and the files of one chain of the audit trail.
+fn chain_paths(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut paths = vec![folder.to_owned()];
+    paths.extend(
+        entries
+            .map(|entry| entry.path())
+            .filter(|path| is_trail_file(path)),
+    );
+    paths
 }
 
 /// Whether the audit trail has written this file. The names of its segments and indexes are numbers.
@@ -105,4 +116,24 @@ fn owner_problem(folder: &Path) -> Option<String> {
         folder.display(),
         geteuid()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_of_both_audit_chains_are_checked() {
+        let data = tempfile::tempdir().unwrap();
+        let audit = data.path().join("audit");
+        fs::create_dir_all(audit.join(CHANGES_FOLDER)).unwrap();
+        let files = DataFiles::new(data.path().to_owned(), audit.clone());
+        assert!(files.problems().is_empty());
+
+        // Not even root can open a link to itself.
+        for name in ["1.jsonl", "changes/1.jsonl"] {
+            std::os::unix::fs::symlink("1.jsonl", audit.join(name)).unwrap();
+        }
+        assert_eq!(files.problems().len(), 2);
+    }
 }
