@@ -88,7 +88,12 @@ fn is_trail_file(path: &Path) -> bool {
 
 /// Asks the kernel instead of opening the file, because closing it again could release the node's locks.
 fn access_problem(path: &Path) -> Option<String> {
-    let mut needed = AccessFlags::R_OK | AccessFlags::W_OK;
+    // A start only reads the compressed segments of the audit trail and their indexes.
+    let is_closed = path
+        .extension()
+        .is_some_and(|kind| kind == "lz4" || kind == "index");
+    let mut needed = AccessFlags::R_OK;
+    needed.set(AccessFlags::W_OK, !is_closed);
     needed.set(AccessFlags::X_OK, path.is_dir());
 
     match access(path, needed) {
