@@ -14,6 +14,8 @@ use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
 use kms_service::change::AuthorizedChange;
 use kms_tasks::backup::{DeletedKey, EarlierSeal};
+use prost::Message;
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -146,7 +148,17 @@ fn is_present(state: &State, name: &KeyName) -> Result<bool, OperationError> {
 /// Parses the request's secrets, and zeroizes their text.
 fn take_seal(request: &mut v1::RecoverKeyRequest) -> Result<EarlierSeal, OperationError> {
     let file = request.root_key_file.take().map(Zeroizing::new);
+
+    let mut digest = Sha256::new();
+    if let Some(secret) = &request.secret {
+        digest.update(Zeroizing::new(secret.encode_to_vec()).as_slice());
+    }
+    if let Some(file) = &file {
+        digest.update(file.as_slice());
+    }
+
     let mut seal = EarlierSeal {
+        digest: digest.finalize().into(),
         secret: secret(request.secret.take())?,
         root_keys: Vec::new(),
     };

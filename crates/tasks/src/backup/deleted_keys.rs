@@ -19,7 +19,7 @@ use kms_domain::vocabulary::{AliasName, Timestamp};
 use kms_keyring::seal::manager::conflict;
 use kms_object_store::Patience;
 use kms_platform::errors::OperationError;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio::time::timeout;
@@ -55,14 +55,18 @@ pub struct DeletedKey {
 type Outcome = Result<Arc<DeletedKey>, OperationError>;
 
 /// The search that a node is running. There is at most one, because it holds a second state in memory.
-pub(super) type RunningSearch = Mutex<Option<(KeyName, broadcast::Sender<Outcome>)>>;
+pub(super) struct RunningSearch {
+    key: KeyName,
+    seal_digest: [u8; 32],
+    sender: broadcast::Sender<Outcome>,
+}
 
 impl Backups {
     /// Starts or joins the search for a key. Returns `None` if it is still running, so that the call must be
     /// repeated.
     ///
     /// # Errors
-    /// Fails if no readable backup has the key, or if the node is searching for another key.
+    /// Fails if no readable backup has the key, or if the node is searching for another key or with other secrets.
     pub fn find_deleted_key(
         self: Arc<Self>,
         key: KeyName,
@@ -84,18 +88,24 @@ impl Backups {
     ) -> Result<broadcast::Receiver<Outcome>, OperationError> {
         let mut running = lock(&self.key_search);
         match &*running {
-            Some((sought, sender)) if *sought == key => return Ok(sender.subscribe()),
-            Some((sought, _)) => {
+            Some(search) if search.key == key && search.seal_digest == seal.digest => {
+                return Ok(search.sender.subscribe());
+            }
+            Some(RunningSearch { key: sought, .. }) => {
                 return Err(conflict(format!(
-                    "this node is still searching for key {sought}: try again later, or choose another node \
-                     with --endpoint"
+                    "this node is still searching for key {sought} on behalf of an earlier command: try again \
+                     later, or choose another node with --endpoint"
                 )));
             }
             None => {}
         }
 
         let (sender, receiver) = broadcast::channel(1);
-        *running = Some((key, sender.clone()));
+        *running = Some(RunningSearch {
+            key,
+            seal_digest: seal.digest,
+            sender: sender.clone(),
+        });
 
         let backups = Arc::clone(self);
         tokio::spawn(async move {

@@ -78,7 +78,7 @@ pub struct Backups {
     keep: usize,
     pub(super) findings: Findings,
     pub(super) memory: Mutex<Memory>,
-    pub(super) key_search: RunningSearch,
+    pub(super) key_search: Mutex<Option<RunningSearch>>,
     /// The time of the newest backup that the node knows of.
     pub(super) newest: watch::Sender<Option<Timestamp>>,
     /// Held while a backup is written.

@@ -12,6 +12,8 @@ pub struct EarlierSeal {
     pub secret: Option<Secret>,
     /// The keys in a root key file.
     pub root_keys: Vec<RootKey>,
+    /// Identifies both, so that a call never joins a search that lacks its secrets.
+    pub digest: [u8; 32],
 }
 
 pub(super) struct RootKeys {
