@@ -184,6 +184,11 @@ impl Search<'_> {
             return Err(KmsError::UnsupportedOperation(text.to_owned()).into());
         }
 
+        // A restore has brought this copy back. Its original deletion may precede the destruction that it survived.
+        if command.key.was_destroyed() {
+            command.survived_destruction = None;
+        }
+
         // Material that must not return is not even unwrapped.
         let view = self.creator.raft.view();
         view.state.check_recovery(&command)?;
