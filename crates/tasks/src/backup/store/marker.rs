@@ -2,7 +2,8 @@
 //!
 //! The marker is the object `CLUSTER-REGION-log/owner`. A store that refuses to replace that object gets
 //! `owner-1`, `owner-2` and so on, and the highest number counts. Release 0.5.0 reads and writes only `owner`,
-//! so no other store gets numbered markers.
+//! so no other store gets numbered markers. The refusal may end, so a numbered marker also records what
+//! `owner` contained, and `owner` counts again once it differs from that record.
 //!
 //! It guards against mistakes, not attacks, so it is not signed. A restore works without it.
 
@@ -28,8 +29,8 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        let mut words = str::from_utf8(bytes).ok()?.split_whitespace();
+    fn parse(line: &[u8]) -> Option<Self> {
+        let mut words = str::from_utf8(line).ok()?.split_whitespace();
         Some(Self {
             id: u128::from_str_radix(words.next()?, 16).ok()?.to_be_bytes(),
             owner: words.next()?.parse().ok()?,
@@ -49,15 +50,44 @@ enum Stored {
     Missing,
     Cold,
     Malformed,
-    Valid(Marker),
+    Valid {
+        marker: Marker,
+        /// The contents of `owner` when this numbered marker was written, if they were readable.
+        unnumbered: Option<Marker>,
+    },
+}
+
+impl Stored {
+    fn parse(bytes: &[u8]) -> Self {
+        let mut lines = bytes.split(|byte| *byte == b'\n');
+        let marker = lines.next().and_then(Marker::parse);
+        let unnumbered = lines.next().and_then(Marker::parse);
+        marker.map_or(Self::Malformed, |marker| Self::Valid { marker, unnumbered })
+    }
+
+    const fn marker(self) -> Option<Marker> {
+        match self {
+            Self::Valid { marker, .. } => Some(marker),
+            _ => None,
+        }
+    }
 }
 
 impl BackupStore {
     /// Reads the marker. One that is malformed or in cold storage counts as missing.
     pub(crate) async fn marker(&self) -> Result<Option<Marker>, StoreError> {
-        match self.find_marker().await? {
-            (_, Stored::Valid(marker)) => Ok(Some(marker)),
-            _ => Ok(None),
+        let (_, stored) = self.find_marker().await?;
+        let Stored::Valid {
+            marker,
+            unnumbered: Some(recorded),
+        } = stored
+        else {
+            return Ok(stored.marker());
+        };
+
+        match Box::pin(self.read_marker(0)).await?.marker() {
+            Some(rewritten) if rewritten != recorded => Ok(Some(rewritten)),
+            _ => Ok(Some(marker)),
         }
     }
 
@@ -70,21 +100,33 @@ impl BackupStore {
     pub(crate) async fn put_marker(&self, marker: Marker) -> Result<String, StoreError> {
         let (newest, stored) = self.find_marker().await?;
 
-        let unnumbered = self.marker_name(0);
-        match self.store.put(&unnumbered, marker.line()).await {
-            Ok(()) if newest == 0 => return Ok(unnumbered),
+        let name = self.marker_name(0);
+        match self.store.put(&name, marker.line()).await {
+            Ok(()) if newest == 0 => return Ok(name),
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::Unreachable => return Err(error.into()),
             Err(error) => tracing::info!(%error, "cannot replace the store's marker; adding a new one"),
         }
 
+        // If the write took effect despite its error, or changed nothing, no numbered marker is needed.
+        let unnumbered = Box::pin(self.read_marker(0)).await?.marker();
+        if newest == 0 && unnumbered == Some(marker) {
+            return Ok(name);
+        }
+
         // A repeated adoption adds no further object.
-        let name = if stored == Stored::Missing || stored == Stored::Valid(marker) {
+        let wanted = Stored::Valid { marker, unnumbered };
+        let name = if stored == Stored::Missing || stored == wanted {
             self.marker_name(newest)
         } else {
             self.marker_name(newest.saturating_add(1))
         };
-        self.store.create(&name, marker.line()).await?;
+        let lines: Vec<u8> = [marker]
+            .iter()
+            .chain(&unnumbered)
+            .flat_map(Marker::line)
+            .collect();
+        self.store.create(&name, lines.into()).await?;
         Ok(name)
     }
 
@@ -136,7 +178,7 @@ impl BackupStore {
         {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Stored::Missing),
             Err(error) if error.kind() == ErrorKind::Cold => Ok(Stored::Cold),
-            bytes => Ok(Marker::parse(&bytes?).map_or(Stored::Malformed, Stored::Valid)),
+            bytes => Ok(Stored::parse(&bytes?)),
         }
     }
 

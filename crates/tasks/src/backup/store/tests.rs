@@ -349,7 +349,14 @@ async fn highest_marker_counts_and_the_unnumbered_one_follows_it() {
     }
     assert_eq!(reader.marker().await.unwrap(), Some(marker(INCARNATION)));
     assert_eq!(
-        fs::read(log.join("owner")).unwrap(),
+        fs::read(log.join("owner")).unwrap().repeat(2),
         fs::read(log.join("owner-10")).unwrap()
     );
+
+    // Release 0.5.0 takes the store over by rewriting only `owner`.
+    fs::copy(log.join("owner-9"), log.join("owner")).unwrap();
+    assert_eq!(reader.marker().await.unwrap(), Some(marker(ANCESTOR)));
+
+    writer.put_marker(marker(INCARNATION)).await.unwrap();
+    assert_eq!(reader.marker().await.unwrap(), Some(marker(INCARNATION)));
 }
