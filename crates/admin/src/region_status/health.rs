@@ -20,6 +20,9 @@ use std::time::Duration;
 /// unreachable, so it is sent without them instead.
 const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The doubt of a region with KMIP objects. `kmsctl status` recognizes this text.
+const KMIP_DOUBT: &str = "KMIP objects";
+
 impl AdminCall {
     /// Reports the node's health without contacting any other node.
     pub(super) async fn health(&self, view: &Arc<View>) -> v1::NodeHealth {
@@ -137,6 +140,7 @@ impl AdminCall {
     fn outage_forecast(&self, state: &State) -> v1::OutageForecast {
         let section = self.config.stand_in.clone().unwrap_or_default();
         let forecast = state.outage_forecast(&section.regions, section.guest_sessions);
+        let kmip = state.kmip_scopes().next().map(|_| KMIP_DOUBT.to_owned());
 
         v1::OutageForecast {
             stopping_keys: forecast
@@ -148,6 +152,7 @@ impl AdminCall {
                 .doubts
                 .into_iter()
                 .map(|doubt| doubt.as_str().to_owned())
+                .chain(kmip)
                 .collect(),
             copies_checksums: self
                 .config

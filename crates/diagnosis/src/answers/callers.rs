@@ -13,6 +13,10 @@ use crate::topology::{Region, Topology};
 /// A balancer's check is evidence for this long. Nodes report a silent balancer after the same time.
 const CHECK_VALID_MS: u64 = 30_000;
 
+/// The doubt of a region with KMIP objects. Balancers never send KMIP to a stand-in, and the readiness report
+/// does not cover it.
+const KMIP_DOUBT: &str = "KMIP objects";
+
 pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     if topology.is_witness(region) {
         return lose_witness();
@@ -113,24 +117,28 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
             "applications stop (no stand-in is ready)".to_owned(),
         );
     }
-    let Some(doubts) = doubts(region, &partners) else {
+    let Some(mut doubts) = doubts(region, &partners) else {
         return unknown("a region runs a release before 0.6.0");
     };
 
+    let has_kmip = doubts.remove(KMIP_DOUBT);
     let names = list(partners.iter().map(|partner| &partner.name));
     let route = missing_route(topology, region, &partners);
     let outcome = match (&stopping, &route) {
         (Some(_), _) => Outcome::Partial,
+        (None, None) if doubts.is_empty() && has_kmip => Outcome::Partial,
         (None, None) if doubts.is_empty() => Outcome::Safe,
         (None, _) => Outcome::Unknown,
     };
 
-    let needs_report = stopping.is_some() || !doubts.is_empty();
+    let has_stopping_keys = stopping.is_some();
+    let needs_report = has_stopping_keys || !doubts.is_empty();
     let mut phrases = Vec::from_iter(stopping);
     phrases.push(match route {
         Some(reason) => format!("{names} can stand in, but {reason}"),
         None if outcome == Outcome::Safe => format!("applications continue at {names}"),
-        None if outcome == Outcome::Partial => format!("other keys continue at {names}"),
+        None if has_stopping_keys => format!("other keys continue at {names}"),
+        None if outcome == Outcome::Partial => format!("AWS clients continue at {names}"),
         None => format!("{names} can stand in"),
     });
     if !doubts.is_empty() {
@@ -141,6 +149,10 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
     }
     if needs_report {
         phrases.push("see `kmsctl disaster readiness`".to_owned());
+    }
+    if has_kmip {
+        phrases
+            .push("KMIP clients need another region's address, and copies of their objects there".to_owned());
     }
     (outcome, phrases.join("; "))
 }

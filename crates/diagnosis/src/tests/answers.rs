@@ -115,6 +115,20 @@ fn differences_between_the_sites_qualify_the_answer() {
 }
 
 #[test]
+fn stand_in_does_not_cover_kmip_clients() {
+    let mut world = protected();
+    world.health(US, |health| {
+        forecast(health).doubts = vec!["KMIP objects".to_owned()]
+    });
+    expect(
+        &world,
+        LoseRegion,
+        Partial,
+        "AWS clients continue at eu-west-1; KMIP clients need",
+    );
+}
+
+#[test]
 fn outage_says_whether_a_stand_in_serves() {
     let mut world = protected();
     world.kill(US);
