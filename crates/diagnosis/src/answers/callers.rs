@@ -29,7 +29,8 @@ pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
             region,
             serving: true,
         }) => (
-            Outcome::Safe,
+            // Only the region that is down knows which of its keys have no copy.
+            Outcome::Partial,
             format!("{region} stands in, and serves its callers"),
         ),
         Some(StandIn {

@@ -132,7 +132,7 @@ fn stand_in_does_not_cover_kmip_clients() {
 fn outage_says_whether_a_stand_in_serves() {
     let mut world = protected();
     world.kill(US);
-    expect(&world, Now, Safe, "eu-west-1 stands in");
+    expect(&world, Now, Partial, "eu-west-1 stands in");
     assert!(
         diagnose(&world.0).problems[0]
             .effect
@@ -143,7 +143,7 @@ fn outage_says_whether_a_stand_in_serves() {
     expect(&world, Now, Unknown, "nothing shows that callers reach it");
 
     world.health(EU, |health| health.standing_in_for = vec![US.to_owned()]);
-    expect(&world, Now, Safe, "serves its callers");
+    expect(&world, Now, Partial, "serves its callers");
 
     world.restore(EU, "NOT_READMITTED");
     expect(&world, Now, Unsafe, "no stand-in serves");
