@@ -43,6 +43,10 @@ DOUBTED = {
     "iam_policy": "regional policies",
     "grant": "grants",
     "block": "blocks",
+    "key_policy": "regional policies",
+    "guest_session": "no guest sessions",
+    "settings_disputed": "disputed settings",
+    "not_replicated": "interrupted replication",
 }
 
 

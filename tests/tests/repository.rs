@@ -13,5 +13,6 @@ mod metrics;
 mod named_commands;
 mod operations;
 mod problems;
+mod readiness;
 mod skips;
 mod versions;
