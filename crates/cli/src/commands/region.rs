@@ -5,7 +5,7 @@ pub(super) mod hierarchy;
 mod narrow;
 mod nodes;
 mod pair;
-mod restart;
+pub(super) mod restart;
 pub(super) mod status;
 
 use std::time::Duration;

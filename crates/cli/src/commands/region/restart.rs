@@ -1,6 +1,6 @@
 //! `kmsctl region check-restart` and `wait-for-node`, which a script runs before and after it restarts a node.
 
-mod rules;
+pub(in crate::commands) mod rules;
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Decides from the nodes' statuses whether a restart is needed and safe. A check fails with
 //! [`Failure::NodeNotReady`] if waiting may help, and otherwise with [`Failure::RestartRefused`].
 
-use kms_proto::admin::v1::{NodeConfiguration, RegionStatusResponse, SealStatus};
+use kms_proto::admin::v1::{NodeConfiguration, NodeHealth, RegionStatusResponse, SealStatus};
 use kms_text::stamp::awaiting_restart;
 
 use crate::failure::Failure;
@@ -46,34 +46,63 @@ pub(super) fn is_outdated(node: &RegionStatusResponse, installed: &str) -> Resul
     }
 }
 
-/// Checks that the files on the node's disk would start it.
+/// Checks that the files on the node's disk would start it, and do no harm.
 pub(super) fn check_files(node: &RegionStatusResponse) -> Result<(), Failure> {
     let id = node.node_id;
-    let refuse = |reason: &str| Failure::RestartRefused(format!("do not restart node {id}: {reason}"));
-
-    if let Some(files) = configuration(node) {
-        if files.loaded.is_empty() {
-            return Err(Failure::NodeNotReady(format!(
-                "node {id} has not read its files in time"
-            )));
-        }
-        if let Some(problem) = &files.problem {
-            return Err(refuse(problem));
-        }
-        if files.loaded.get("mode") != files.on_disk.get("mode") {
-            return Err(refuse("its kmsd.toml changes the mode"));
-        }
+    if configuration(node).is_some_and(|files| files.loaded.is_empty()) {
+        return Err(Failure::NodeNotReady(format!(
+            "node {id} has not read its files in time"
+        )));
     }
 
-    match node.health.as_ref().and_then(|health| {
-        health
-            .restart_problems
-            .first()
-            .or(health.snapshot_damage.as_ref())
-    }) {
-        Some(problem) => Err(refuse(problem)),
+    match node
+        .health
+        .as_ref()
+        .and_then(|health| obstacle(&node.region, health))
+    {
+        Some(advice) => Err(Failure::RestartRefused(format!(
+            "node {id} is not safe to restart. {advice}"
+        ))),
         None => Ok(()),
     }
+}
+
+/// Says what to do instead, if merely restarting a node of `region` would do harm.
+pub(in crate::commands) fn obstacle(region: &str, health: &NodeHealth) -> Option<String> {
+    let unreported = NodeConfiguration::default();
+    let files = health.configuration.as_ref().unwrap_or(&unreported);
+    let changes =
+        |section: &str| !files.on_disk.is_empty() && files.loaded.get(section) != files.on_disk.get(section);
+
+    // Any data in the new folder was copied while the node ran, so it lacks the node's latest writes.
+    if changes("data_dir") {
+        return Some("Stop it, move its data folder to the new data_dir, and start it.".to_owned());
+    }
+
+    let damage = health
+        .restart_problems
+        .first()
+        .or(health.snapshot_damage.as_ref());
+    if let Some(problem) = files.problem.as_ref().or(damage) {
+        return Some(format!("Do not restart it before you have fixed this: {problem}"));
+    }
+    if changes("mode") {
+        return Some(
+            "Restart it by hand, and only if `kmsd check-config --files` accepts the new mode.".to_owned(),
+        );
+    }
+
+    let requires_backups = health
+        .continuous_backup
+        .as_ref()
+        .is_some_and(|backup| backup.required);
+    if requires_backups && changes("backup") && !files.on_disk.contains_key("backup") {
+        return Some(format!(
+            "New keys would wait forever without a backup store. Before you restart it, run: kmsctl --context \
+             {region} backup require off"
+        ));
+    }
+    None
 }
 
 /// Returns why a node's region cannot rely on it. A node that has confirmed a read has also caught up.
@@ -181,7 +210,7 @@ pub(super) fn check_manual_seals(
 
 #[cfg(test)]
 mod tests {
-    use kms_proto::admin::v1::{Member, NodeHealth, NodeSeals};
+    use kms_proto::admin::v1::{Member, NodeSeals};
 
     use super::*;
     use crate::exit_code::ExitCode;
@@ -289,6 +318,7 @@ mod tests {
         let mut node = with_changed("log");
         assert!(check_files(&node).is_ok());
         assert!(check_files(&with_changed("mode")).is_err());
+        assert!(check_files(&with_changed("data_dir")).is_err());
 
         health(&mut node).snapshot_damage = Some("the snapshot file is truncated".to_owned());
         assert!(matches!(check_files(&node), Err(Failure::RestartRefused(_))));
@@ -301,6 +331,20 @@ mod tests {
 
         health(&mut node).configuration = Some(NodeConfiguration::default());
         assert!(matches!(check_files(&node), Err(Failure::NodeNotReady(_))));
+    }
+
+    #[test]
+    fn restart_must_not_drop_a_required_backup_store() {
+        let mut node = with_changed("log");
+        let files = health(&mut node).configuration.get_or_insert_default();
+        files.loaded.insert("backup".to_owned(), "old".to_owned());
+        assert!(check_files(&node).is_ok());
+
+        health(&mut node)
+            .continuous_backup
+            .get_or_insert_default()
+            .required = true;
+        assert!(matches!(check_files(&node), Err(Failure::RestartRefused(_))));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use kms_setup::expected::{Expected, ExpectedNode, ExpectedRegion};
 use kms_text::stamp::{self, awaiting_restart, changed};
 
 use super::{Action, Difference, Manual, Region};
+use crate::commands::region::restart::rules::obstacle;
 
 pub(super) fn compare(expected: &Expected, region: &Region<'_>) -> Vec<Difference> {
     let name = &region.expected.name;
@@ -69,7 +70,7 @@ fn next_step(region: &Region<'_>, node: &ExpectedNode, health: &NodeHealth) -> O
         "{subject} has not loaded its new settings ({})",
         sections.join(", ")
     );
-    Some(match obstacle(region, health, files, &sections) {
+    Some(match obstacle(name, health) {
         Some(advice) => Difference::manual(format!("{fact}. {advice}")),
         None => Difference::new(Action::Restart, format!("{fact}. Restart kmsd on {}.", node.host)),
     })
@@ -107,38 +108,6 @@ fn outdated_files(region: &ExpectedRegion, node: &ExpectedNode, files: &NodeConf
         outdated.push("RSA certificate for KMIP".to_owned());
     }
     outdated
-}
-
-/// Says what to do instead, if merely restarting the node would do harm.
-fn obstacle(
-    region: &Region<'_>,
-    health: &NodeHealth,
-    files: &NodeConfiguration,
-    sections: &[&str],
-) -> Option<String> {
-    let changes = |section: &str| sections.contains(&section) && !files.on_disk.is_empty();
-    if changes("data_dir") {
-        return Some("Stop it, move its data folder to the new data_dir, and start it.".to_owned());
-    }
-
-    let damage = health
-        .restart_problems
-        .first()
-        .or(health.snapshot_damage.as_ref());
-    if let Some(problem) = files.problem.as_ref().or(damage) {
-        return Some(format!("Do not restart it before you have fixed this: {problem}"));
-    }
-    if changes("mode") {
-        return Some("Restart it only if `kmsd check-config --files` accepts the new mode.".to_owned());
-    }
-    if changes("backup") && !files.on_disk.contains_key("backup") && region.requires_backups() {
-        return Some(format!(
-            "New keys would wait forever without a backup store. Before you restart it, run: kmsctl --context {} \
-             backup require off",
-            region.expected.name
-        ));
-    }
-    None
 }
 
 /// Checks the settings that show without digests, for pods and for the nodes of earlier releases.
