@@ -5,7 +5,7 @@ use crate::files::{read_toml, write_public};
 use crate::topology::{Node, Topology};
 use crate::write::operator_folder;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Writes the inventory if it has changed. The nodes' configurations must have been written.
@@ -82,7 +82,18 @@ fn node_variables(topology: &Topology, out: &Path, node: &Node) -> Value {
         "concord_folder": folder,
         "concord_data_dir": config["data_dir"].as_str().unwrap_or(&topology.data_dir),
         "concord_shared_folders": shared_folders,
+        "concord_root_key_files": root_key_files(&config["seal"]),
     })
+}
+
+/// Returns the names of the files that a node may replace or delete when its seals change.
+fn root_key_files(section: &Value) -> BTreeSet<&str> {
+    let named = section.as_object().into_iter().flat_map(|seals| seals.values());
+    named
+        .chain([section])
+        .filter_map(|seal| Path::new(seal["path"].as_str()?).file_name()?.to_str())
+        .chain(["root.key"])
+        .collect()
 }
 
 #[cfg(test)]
@@ -128,6 +139,17 @@ mod tests {
             "operators/alice"
         );
         assert!(!groups.to_string().contains("concord_conflict"));
+    }
+
+    #[test]
+    fn every_file_seal_counts_as_a_root_key_file() {
+        let section =
+            json!({ "provider": "file", "path": "a.key", "second": { "path": "/etc/concord/b.key" } });
+
+        assert_eq!(
+            root_key_files(&section),
+            BTreeSet::from(["a.key", "b.key", "root.key"])
+        );
     }
 
     #[test]

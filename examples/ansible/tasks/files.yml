@@ -16,10 +16,12 @@
     is_new: "{{ '/etc/concord/kmsd.toml' not in installed }}"
   block:
     - name: List the files of the node's folder
+      vars:
+        present_keys: "{{ installed | map('basename') | select('in', concord_root_key_files) | list }}"
       ansible.builtin.find:
         paths: ["{{ folder }}", "{{ folder }}/tls"]
-        # A node replaces or deletes its root.key when its seals change, so only a new node gets one.
-        excludes: "{{ ['kmsd.toml*'] + ([] if is_new else ['root.key']) }}"
+        # A node replaces or deletes its root key files when its seals change, so only a new node gets missing ones.
+        excludes: "{{ ['kmsd.toml*'] + (present_keys if is_new else concord_root_key_files) }}"
         get_checksum: true
       delegate_to: localhost
       become: false
