@@ -56,6 +56,25 @@
         quiet: true
       when: not is_new
 
+    - name: Read which revision is installed
+      ansible.builtin.command:
+        argv: [sed, -n, "s/^revision = //p", /etc/concord/stamp.toml]
+      register: concord_revision
+      changed_when: false
+      check_mode: false
+      when: "'/etc/concord/stamp.toml' in installed"
+
+    # Older files could lack the only seal that opens, or the approvals.
+    - name: Check that the output folder is current
+      vars:
+        revision: "{{ lookup('file', folder ~ '/stamp.toml') | regex_search('(?<=revision = )[0-9]+') }}"
+      ansible.builtin.assert:
+        that: concord_revision.stdout | default(0) | int <= revision | int
+        fail_msg: >-
+          The machine has files from a later run of `kmsctl setup` than {{ folder }}.
+          See docs/operations/changes.md#outdated-copies.
+        quiet: true
+
     - name: Create the configuration folders
       ansible.builtin.file:
         path: "{{ item }}"
