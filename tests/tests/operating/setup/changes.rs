@@ -40,6 +40,7 @@ async fn apply_and_status_follow_a_change_until_it_is_in_force() -> anyhow::Resu
     let mut site = Site::start(ONE_NODE).await?;
     let alice = "prod/operators/alice";
     site.run("cp -Rp prod/operators/bob bob").await?;
+    site.run("cp -Rp prod old").await?;
 
     site.edit("backup = { folder = 'HERE/backups', required = true }")?;
     assert_eq!(site.differences().await?[0]["Action"], "Generate");
@@ -52,6 +53,10 @@ async fn apply_and_status_follow_a_change_until_it_is_in_force() -> anyhow::Resu
     site.expect_actions(&["Restart", "Manual"]).await?;
     expect_status(&site, alice, Some("Restart kmsd")).await?;
     expect_status(&site, "bob", Some("a later run of `kmsctl setup`")).await?;
+
+    let outdated = APPLY.replace("--out prod", "--out old");
+    let refusal = site.run(&format!("! {outdated} 2>&1")).await?;
+    assert!(refusal.contains("than this folder"), "{refusal}");
 
     site.restart()?;
     site.expect_actions(&["Apply"]).await?;

@@ -9,6 +9,8 @@ use kms_proto::admin::v1::RegionIdentity;
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::Listener;
 
+use super::compare::{Action, Manual};
+use super::differences;
 use super::installation::Installation;
 use super::survey::{LiveRegion, NodeStatus, Region};
 use crate::failure::Failure;
@@ -67,9 +69,29 @@ pub(super) fn check_nodes(installation: &Installation, region: &Region) -> Resul
     Ok(())
 }
 
+/// Refuses an old copy of the output folder, whose topology could remove newer nodes or protections.
+fn check_revision(installation: &Installation, region: &Region) -> Result<(), Failure> {
+    let found = differences::of_region(installation, region);
+    if found
+        .iter()
+        .all(|difference| difference.action != Action::Manual(Manual::UpdateTopology))
+    {
+        return Ok(());
+    }
+
+    refuse(
+        &format!(
+            "{} has files from a later run of `kmsctl setup` than this folder",
+            region.name
+        ),
+        "Use the current folder: see docs/operations/changes.md#outdated-copies.",
+    )
+}
+
 /// Checks each region against its record and against what the other regions know about it.
 pub(super) fn check(installation: &Installation, regions: &[Region]) -> Result<(), Failure> {
     for region in regions {
+        check_revision(installation, region)?;
         check_witness(installation, region)?;
 
         let others = regions.iter().filter(|other| other.name != region.name);
