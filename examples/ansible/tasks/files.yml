@@ -42,17 +42,20 @@
 
     - name: Read which node is installed
       ansible.builtin.command:
-        argv: [grep, -E, -m, "3", "^(cluster|region|node_id) *=", /etc/concord/kmsd.toml]
+        argv: [grep, -E, -m, "4", "^(cluster|region|node_id|data_dir) *=", /etc/concord/kmsd.toml]
       register: concord_identity
       changed_when: false
       check_mode: false
       when: not is_new
 
     # Overwriting the private keys of another node would take that node out of its region.
+    # With another data_dir, the node would be empty at its next start.
     - name: Check that the machine has no other node's files
       ansible.builtin.assert:
         that: concord_identity.stdout_lines is subset(config.splitlines())
-        fail_msg: "/etc/concord belongs to another node: {{ concord_identity.stdout_lines | join(', ') }}"
+        fail_msg: >-
+          /etc/concord belongs to another node or data folder: {{ concord_identity.stdout_lines | join(', ') }}.
+          To change data_dir, stop the node, move its data, and copy its new kmsd.toml by hand.
         quiet: true
       when: not is_new
 
