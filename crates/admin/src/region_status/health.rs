@@ -143,6 +143,7 @@ impl AdminCall {
         let kmip = state.kmip_scopes().next().map(|_| KMIP_DOUBT.to_owned());
 
         v1::OutageForecast {
+            accepts_guests: section.guest_sessions,
             stopping_keys: forecast
                 .stopping
                 .into_iter()

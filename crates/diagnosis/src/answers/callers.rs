@@ -227,6 +227,14 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
             if health.stand_in_partners.get(&region.name) != Some(&true) {
                 doubts.insert("incomplete stand-in");
             }
+            if own.accepts_guests
+                && health
+                    .outage_forecast
+                    .as_ref()
+                    .is_some_and(|theirs| !theirs.accepts_guests)
+            {
+                doubts.insert("no guest sessions");
+            }
             if health.disputed_resources.is_some_and(|resources| resources > 0) {
                 doubts.insert("disputed settings");
             }

@@ -115,6 +115,16 @@ fn differences_between_the_sites_qualify_the_answer() {
 }
 
 #[test]
+fn guest_sessions_count_only_if_the_stand_in_accepts_them() {
+    let mut world = protected();
+    world.health(US, |health| forecast(health).accepts_guests = true);
+    expect(&world, LoseRegion, Unknown, "no guest sessions");
+
+    world.health(EU, |health| forecast(health).accepts_guests = true);
+    expect(&world, LoseRegion, Safe, "applications continue");
+}
+
+#[test]
 fn stand_in_does_not_cover_kmip_clients() {
     let mut world = protected();
     world.health(US, |health| {

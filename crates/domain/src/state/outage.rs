@@ -9,7 +9,7 @@ use super::peer_aliases::checksum_of;
 use crate::feature_level::PEER_ALIASES_LEVEL;
 use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName};
-use crate::vocabulary::{IamKind, RegionName};
+use crate::vocabulary::{IamKind, KeyOrigin, RegionName};
 use crate::{KeyState, Row, State};
 use imbl::OrdMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,7 @@ struct Copies {
     /// Each region with a copy, and whether it is known to have all of the key's aliases.
     has_aliases: BTreeMap<RegionName, bool>,
     has_regional_policy: bool,
+    is_imported: bool,
 }
 
 impl Copies {
@@ -78,6 +79,7 @@ impl Copies {
                 .map(|region| (region.clone(), has_aliases(region)))
                 .collect(),
             has_regional_policy: is_regional(&key.policy),
+            is_imported: key.origin == KeyOrigin::External,
         })
     }
 
@@ -153,15 +155,16 @@ impl State {
         let mut gaps = self.gaps(partners);
         forecast.stopping.extend(gaps.remove_entry(&Gap::Alias));
 
+        // A guest session cannot use an imported key.
+        let mut groups = self.derived.copies.0.keys();
+        let serves_guests = has_guest_sessions && groups.all(|copies| !copies.is_imported);
+
         let doubts = [
             (Doubt::Gap(Gap::Grants), gaps.contains_key(&Gap::Grants)),
             (Doubt::Gap(Gap::ProxyStore), gaps.contains_key(&Gap::ProxyStore)),
             (Doubt::RegionalPolicies, self.has_regional_policies()),
             (Doubt::Blocks, self.lacks_blocks_of(partners)),
-            (
-                Doubt::GuestSessions,
-                !has_guest_sessions && self.has_guest_roles(),
-            ),
+            (Doubt::GuestSessions, !serves_guests && self.has_guest_roles()),
         ];
         for (doubt, applies) in doubts {
             forecast.doubts.extend(applies.then_some(doubt));
