@@ -21,6 +21,7 @@ pub mod identity;
 pub mod key;
 pub mod key_event;
 pub mod key_hierarchy;
+pub mod key_state;
 pub mod key_store;
 pub mod kmip;
 pub mod kmip_regions;

@@ -9,8 +9,9 @@ use super::peer_aliases::checksum_of;
 use crate::feature_level::PEER_ALIASES_LEVEL;
 use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName};
+use crate::model::key_state::KeyState;
 use crate::vocabulary::{IamKind, KeyOrigin, RegionName};
-use crate::{KeyState, Row, State};
+use crate::{Row, State};
 use imbl::OrdMap;
 use std::collections::{BTreeMap, BTreeSet};
 
