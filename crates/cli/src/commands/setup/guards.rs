@@ -71,6 +71,11 @@ pub(super) fn check_nodes(installation: &Installation, region: &Region) -> Resul
 
 /// Refuses an old copy of the output folder, whose topology could remove newer nodes or protections.
 fn check_revision(installation: &Installation, region: &Region) -> Result<(), Failure> {
+    // The folder of an earlier release has no revision, and must keep working.
+    if installation.generated.is_from_earlier_release() {
+        return Ok(());
+    }
+
     let found = differences::of_region(installation, region);
     if found
         .iter()
