@@ -244,3 +244,6 @@ pub const KEPT_REVOCATIONS_LEVEL: u32 = 14;
 
 /// A deleted single-Region key can be recovered from the backup store, and so can be deleted more than once.
 pub const KEY_RECOVERY_LEVEL: u32 = 14;
+
+/// A resolution can retire a member or a former member, which then stays lost although it responds.
+pub const RETIREMENT_LEVEL: u32 = 14;

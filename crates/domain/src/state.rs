@@ -24,6 +24,7 @@ mod peer_aliases;
 mod protection;
 mod proxy_stores;
 mod resolve;
+mod retirement;
 mod revoked_replicas;
 mod status;
 mod witnesses;
@@ -35,6 +36,7 @@ pub use key_lists::Direction;
 pub use outage::{Doubt, OutageForecast};
 pub use protection::Gap;
 pub use resolve::Resolved;
+pub use retirement::Stranded;
 pub use status::{ClaimStatus, CopyStatus, LossStatus, RegionStatus};
 
 use crate::model::identity::{AccessKey, Account, IdentityId};

@@ -1,6 +1,6 @@
 //! Decides whether this region may vote for, consent to or adopt a resolution.
 
-use crate::feature_level::{ENDED_INCARNATIONS_LEVEL, READMISSION_LEVEL};
+use crate::feature_level::{ENDED_INCARNATIONS_LEVEL, READMISSION_LEVEL, RETIREMENT_LEVEL};
 use crate::limits::{COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
 use crate::model::council::{CouncilMember, Motion, Resolution};
 use crate::rules::region::current_region;
@@ -45,11 +45,8 @@ impl State {
         let resolutions = self.resolutions.values().rev();
         let mut incarnations = resolutions.filter_map(|r| r.motion.member(&member.region));
         let was_recreated = incarnations.next().is_some_and(|last| last != member);
-        let mut losing = loss
-            .resolutions
-            .iter()
-            .filter_map(|number| self.resolution(*number));
-        let was_lost = losing.any(|losing| losing.motion.member(&member.region) == Some(member));
+        let mut losing = loss.resolutions.iter();
+        let was_lost = losing.any(|number| self.last_member(&member.region, *number) == Some(member));
         was_lost && !self.council().contains(member) && (loss.is_lost || was_recreated)
     }
 }
@@ -77,7 +74,7 @@ pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
     if motion.reforms_council() {
         check_founding(state, before, motion)
     } else {
-        check_losses(before, motion, state.has_level(READMISSION_LEVEL))
+        check_losses(state, before, motion)
     }
 }
 
@@ -181,7 +178,7 @@ fn check_form(motion: &Motion) -> Result<(), KmsError> {
 
 /// Checks a proposal that declares regions lost or uses break-glass. Declaring a loss must not add or remove
 /// members, so that the electors of the failover are the members that decided it.
-fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Result<(), KmsError> {
+fn check_losses(state: &State, before: &[CouncilMember], motion: &Motion) -> Result<(), KmsError> {
     if let Some(second) = &motion.second_operator {
         let dismisses =
             motion.members.len() < before.len() && motion.members.iter().all(|m| before.contains(m));
@@ -199,6 +196,7 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     }
 
     // A lost member may be replaced by its own restored or re-created incarnation.
+    let readmits = state.has_level(READMISSION_LEVEL);
     let is_same = |(before, after): (&CouncilMember, &CouncilMember)| {
         before == after || (before.region == after.region && readmits && motion.lost.contains(&after.region))
     };
@@ -207,24 +205,36 @@ fn check_losses(before: &[CouncilMember], motion: &Motion, readmits: bool) -> Re
     }
 
     let is_lost = |region: &RegionName| motion.lost.contains(region);
+    let is_retired = |region: &RegionName| state.has_level(RETIREMENT_LEVEL) && motion.retires(region);
     let members = motion.members.iter().map(|member| &member.region);
-    let lost_are_members = motion.lost.iter().all(|region| motion.member(region).is_some());
+
+    // A former member can only be retired.
+    let may_be_lost = |region: &RegionName| {
+        motion.member(region).is_some() || (is_retired(region) && state.is_former_member(region))
+    };
+    let lost_members = motion
+        .lost
+        .iter()
+        .filter(|region| motion.member(region).is_some() || !is_retired(region));
+
     // Confirmation relies on this limit: more regions hold a confirmed change than one resolution can declare
-    // lost.
-    let left = members.len().saturating_sub(motion.lost.len());
+    // lost. One of two regions can retire, because that needs its own vote, and it then delivers its changes.
+    let left = members.len().saturating_sub(lost_members.count());
+    let retires_one_of_two = members.len() == 2 && left == 1 && motion.lost.iter().all(is_retired);
     if motion.is_break_glass() && left != 1 {
         return refuse("break-glass must declare all regions but one lost".into());
     }
-    if left * 2 <= members.len() && !motion.is_break_glass() {
+    if left * 2 <= members.len() && !motion.is_break_glass() && !retires_one_of_two {
         return refuse("the remaining regions must be a majority of the council".into());
     }
-    if !lost_are_members || !motion.lost.is_sorted_by(|a, b| a < b) {
+    if !motion.lost.iter().all(may_be_lost) || !motion.lost.is_sorted_by(|a, b| a < b) {
         return refuse("the lost regions must be members, sorted by name, without duplicates".into());
     }
 
     let mut ordered: Vec<&RegionName> = motion.order.iter().collect();
     ordered.sort();
-    if !ordered.into_iter().eq(members) || !motion.order.is_sorted_by_key(is_lost) {
+    let successors = members.filter(|region| !is_retired(region));
+    if !ordered.into_iter().eq(successors) || !motion.order.is_sorted_by_key(is_lost) {
         return refuse("the failover order must list each member once, with the lost regions last".into());
     }
     Ok(())

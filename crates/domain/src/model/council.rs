@@ -40,7 +40,8 @@ pub struct Motion {
     /// resolutions.
     pub lost: Vec<RegionName>,
     /// The order of succession: the priority in which regions take over primary roles. It lists all members,
-    /// with the lost ones last, and is empty if no region is declared lost.
+    /// with the lost ones last, and is empty if no region is declared lost. It omits the regions that the
+    /// motion [retires](Motion::retires).
     pub order: Vec<RegionName>,
     /// The signed consent of each region that joins an existing council, sorted by region name. Consents are
     /// not covered by the digest.
@@ -194,6 +195,11 @@ impl Motion {
     /// regions stop waiting for such a region.
     pub fn leaves_out(&self, region: &RegionName) -> bool {
         self.lost.contains(region) && !self.founders.contains(region)
+    }
+
+    /// Whether this motion declares `region` lost permanently, by giving it no place in the order of succession.
+    pub fn retires(&self, region: &RegionName) -> bool {
+        self.lost.contains(region) && !self.order.is_empty() && !self.order.contains(region)
     }
 
     /// The membership among which votes are counted. This is `before`, except that a new or re-formed council

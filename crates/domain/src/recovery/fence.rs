@@ -112,8 +112,8 @@ impl State {
         resolutions.find(is_newer).map(AsRef::as_ref)
     }
 
-    /// The resolutions that last declared this `incarnation` of `region` lost, and then dismissed it. `None`
-    /// if it is a member, or left the council without being lost.
+    /// The resolutions that last declared this `incarnation` of `region` lost, and that dismissed it. `None`
+    /// if it is a member, or left the council without being lost or retired.
     pub fn loss_and_dismissal(
         &self,
         region: &RegionName,
@@ -125,14 +125,17 @@ impl State {
             (member.incarnation.0 == incarnation).then_some((resolution.number, member))
         })?;
 
+        let is_its_loss = |number: &&u64| self.last_member(region, **number) == Some(member);
+        let loss = self.resolution(*losses.iter().rfind(is_its_loss)?)?;
         let dismissal = self.resolution(last + 1)?;
+
+        // A region that votes for its own dismissal has returned, unless it is retiring.
         let is_replaced = dismissal.motion.member(region).is_some();
         let has_voted = dismissal.votes.iter().any(|vote| vote.region == *region);
-        if is_replaced || has_voted || !self.was_dismissed_while_lost(member) {
+        let has_returned = has_voted && !loss.motion.retires(region);
+        if is_replaced || has_returned || !self.was_dismissed_while_lost(member) {
             return None;
         }
-
-        let loss = self.resolution(*losses.iter().rfind(|number| **number <= last)?)?;
         Some((loss, dismissal))
     }
 

@@ -21,7 +21,8 @@ impl State {
     /// `home` and `revision`. Sessions that `lost` issued before then stay valid.
     pub fn taken_from(&self, lost: &RegionName, home: &RegionName, revision: u64) -> Option<Timestamp> {
         let motion = &self.resolution(revision / first_counter(1))?.motion;
-        (motion.lost.contains(lost) && motion.order.first() == Some(home)).then_some(motion.time)
+        (motion.lost.contains(lost) && motion.order.first() == Some(home))
+            .then(|| motion.last_session_of(lost))
     }
 
     /// Whether `region` is the successor region, and some identities here still have a lost home.

@@ -106,10 +106,18 @@ impl Class {
         })
     }
 
+    /// Whether the keys belong to another site, which reports their gaps. A retired owner cannot.
+    fn is_reported_by_owner(&self, state: &State) -> bool {
+        let own = state.region().map(|region| &region.name);
+        self.owner
+            .as_ref()
+            .is_some_and(|owner| Some(owner) != own && !state.is_retired(owner))
+    }
+
     fn gap(&self, state: &State, partners: &[RegionName]) -> Option<Gap> {
         let own = &state.region()?.name;
         match self.without_copy {
-            _ if self.awaits_deletion || self.owner.as_ref().is_some_and(|owner| owner != own) => None,
+            _ if self.awaits_deletion || self.is_reported_by_owner(state) => None,
             _ if partners
                 .iter()
                 .all(|region| region == own || self.holders.contains(region)) =>
@@ -254,10 +262,9 @@ impl State {
 
     /// Counts the keys that this region's callers can use, by the gap in their copies. A gap may repeat.
     pub(super) fn usable_keys_by_gap(&self, partners: &[RegionName]) -> Vec<(Option<Gap>, u64)> {
-        let own = self.region().map(|region| &region.name);
         let classes = self.derived.protection.classes.iter();
         classes
-            .filter(|(class, _)| class.is_usable && (class.owner.is_none() || class.owner.as_ref() == own))
+            .filter(|(class, _)| class.is_usable && !class.is_reported_by_owner(self))
             .map(|(class, keys)| (class.gap(self, partners), *keys))
             .collect()
     }

@@ -12,6 +12,7 @@ pub(crate) mod restored_alone;
 pub(crate) mod restored_at_any_step;
 pub(crate) mod restored_region;
 pub(crate) mod restored_together;
+mod retirement;
 mod revocations;
 pub(crate) mod rolled_back_changes;
 pub(crate) mod split_brain;

@@ -1,0 +1,171 @@
+//! Queries about sites that leave the installation.
+//!
+//! A resolution *retires* a region by declaring it lost permanently. A member that is retired keeps running, but
+//! never counts as returned. Its callers therefore stay at its partners while it hands everything over, and
+//! its dismissal removes its replicas like those of any lost region.
+
+use super::{Gap, LossStatus, State};
+use crate::model::council::{CouncilMember, Motion, Resolution};
+use crate::model::identity::AccountStatus;
+use crate::model::key::Key;
+use crate::vocabulary::{RegionName, Timestamp};
+use std::sync::Arc;
+
+/// For this long after its retirement, a site can still issue sessions that other regions accept. Its callers
+/// reach it until the load balancers have moved them.
+const RETIRING_SESSIONS_MS: u64 = 300_000;
+
+/// The part of a key that exists only in this region.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stranded {
+    /// No other site has a copy.
+    Key,
+    /// Other sites have the key, but could not serve all its callers.
+    Use(Gap),
+}
+
+impl Stranded {
+    /// The name in reports.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Key => "no other copy",
+            Self::Use(gap) => gap.as_str(),
+        }
+    }
+}
+
+impl Motion {
+    /// The latest start of a session from `region` that stays valid, if this motion declares that region lost.
+    pub fn last_session_of(&self, region: &RegionName) -> Timestamp {
+        if self.retires(region) && self.member(region).is_some() {
+            self.time.plus_ms(RETIRING_SESSIONS_MS)
+        } else {
+            self.time
+        }
+    }
+}
+
+impl State {
+    /// The last incarnation of `region` that was a council member, up to the resolution with this number.
+    pub(crate) fn last_member(&self, region: &RegionName, number: u64) -> Option<&CouncilMember> {
+        let mut resolutions = self.resolutions.range(..=number).rev();
+        resolutions.find_map(|(_, resolution)| resolution.motion.member(region))
+    }
+
+    /// Whether the council has dismissed `region`, and has no member of that name now.
+    pub fn is_former_member(&self, region: &RegionName) -> bool {
+        !self.is_member(region) && self.last_member(region, u64::MAX).is_some()
+    }
+
+    /// The newest resolution that declared `region` lost, if it retired that region.
+    fn retirement_of(&self, region: &RegionName) -> Option<&Arc<Resolution>> {
+        let newest = self.resolution(*self.loss(region)?.resolutions.last()?)?;
+        newest.motion.retires(region).then_some(newest)
+    }
+
+    /// Whether a resolution has retired the member `region`, and the council has yet to dismiss it.
+    pub fn is_retiring(&self, region: &RegionName) -> bool {
+        self.retirement_of(region)
+            .and_then(|retirement| retirement.motion.member(region))
+            .is_some_and(|member| self.council().contains(member))
+    }
+
+    /// Whether `region` is only a name now: the council has dismissed its lost site, and no region of that name
+    /// is paired. Its partners can still serve its protected keys.
+    pub fn is_retired(&self, region: &RegionName) -> bool {
+        self.loss_status(region) == LossStatus::Dismissed && self.peer(region).is_none()
+    }
+
+    /// Returns those of `regions` that are not retired.
+    pub fn without_retired<'a>(&self, regions: impl IntoIterator<Item = &'a RegionName>) -> Vec<RegionName> {
+        let remaining = regions.into_iter().filter(|region| !self.is_retired(region));
+        remaining.cloned().collect()
+    }
+
+    /// Whether the resolutions here show that this incarnation was both retired and dismissed.
+    pub fn has_retired(&self) -> bool {
+        let Some(own) = self.region() else {
+            return false;
+        };
+
+        let retired = self
+            .retirement_of(&own.name)
+            .and_then(|retirement| self.last_member(&own.name, retirement.number));
+        retired.is_some_and(|member| member.incarnation == own.incarnation) && !self.is_council_member()
+    }
+
+    /// The last incarnation of `region`, if it was retired while it was a member. Such a site left by plan, so
+    /// its sessions outlast its pairing.
+    pub fn retired_member(&self, region: &RegionName) -> Option<&CouncilMember> {
+        let last = self.last_member(region, u64::MAX)?;
+        let numbers = self.loss(region)?.resolutions.iter();
+        numbers
+            .filter_map(|number| self.resolution(*number))
+            .any(|loss| loss.motion.retires(region) && loss.motion.member(region) == Some(last))
+            .then_some(last)
+    }
+
+    /// Counts the accounts whose home is `region`, except those that are failing over.
+    pub fn accounts_managed_by(&self, region: &RegionName) -> usize {
+        self.accounts()
+            .filter(|account| account.home == *region && account.status != AccountStatus::Deleted)
+            .filter(|account| !self.has_lost_home(&account.home, account.revision))
+            .count()
+    }
+
+    /// Whether `region` is the home of an account or the primary of a key here, and no failover is changing
+    /// that. Scans all keys.
+    pub fn relies_on(&self, region: &RegionName) -> bool {
+        let mut copies = self.keys().filter_map(|key| key.multi_region.as_deref());
+        self.accounts_managed_by(region) > 0
+            || copies.any(|copy| copy.epoch.region == *region && !self.is_orphan(copy))
+    }
+
+    /// The keys that failed over from `region` and were not given back, although it still has a copy.
+    pub fn keys_taken_from<'a>(&'a self, region: &'a RegionName) -> impl Iterator<Item = &'a Arc<Key>> {
+        self.keys().filter(move |key| {
+            key.multi_region.as_deref().is_some_and(|copy| {
+                let was_home = copy.lost_home.as_ref() == Some(region) || key.owner() == Some(region);
+                was_home && copy.replicas.contains_key(region)
+            })
+        })
+    }
+
+    /// What would be lost of `key` if this site left the installation now.
+    pub fn stranded(&self, key: &Key) -> Option<Stranded> {
+        if key.was_destroyed() {
+            return None;
+        }
+
+        let remains = |region: &RegionName| {
+            self.site(region).is_some() && self.is_member(region) && !self.is_lost(region)
+        };
+        let has_other_copy = key.multi_region.as_deref().is_some_and(|copy| {
+            let mut created = copy
+                .replicas
+                .iter()
+                .filter(|(_, replica)| replica.creation.is_none());
+            remains(&copy.epoch.region) || created.any(|(region, _)| remains(region))
+        });
+        if !has_other_copy {
+            return Some(Stranded::Key);
+        }
+        if self.is_partner_copy(key) {
+            return None;
+        }
+
+        self.gaps_of(key, &[])
+            .find(|gap| matches!(gap, Gap::Grants | Gap::ProxyStore))
+            .map(Stranded::Use)
+    }
+
+    /// Counts the changes that the remaining sites have yet to receive from this one.
+    pub fn undelivered_changes(&self) -> usize {
+        let remaining = self
+            .sites()
+            .filter(|peer| self.is_member(&peer.name) && !self.is_lost(&peer.name));
+        remaining
+            .map(|peer| self.outbox_of(&peer.name, None).count())
+            .sum()
+    }
+}
