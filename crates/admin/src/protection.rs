@@ -36,7 +36,7 @@ impl AdminCall {
         let partners = if request.off {
             BTreeSet::new()
         } else {
-            self.config.stand_in_partners().cloned().collect()
+            BTreeSet::from_iter(state.without_retired(self.config.stand_in_partners()))
         };
         let response = v1::ProtectAccountResponse {
             partners: partners.iter().map(ToString::to_string).collect(),
@@ -56,7 +56,10 @@ impl AdminCall {
         });
         let older = members.find(|member| self.replication.feature_level(member) < Some(PROTECTION_LEVEL));
         let reason = if partners.is_empty() {
-            format!("{} has no [stand_in] section", self.config.region)
+            format!(
+                "{} has no [stand_in] section, or its partners are retired",
+                self.config.region
+            )
         } else if let Some(member) =
             older.or((!state.has_level(PROTECTION_LEVEL)).then_some(&self.config.region))
         {
@@ -96,25 +99,34 @@ pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
             region.is_witness
         ));
     }
-    let partners: BTreeSet<_> = config.stand_in_partners().cloned().collect();
     let is_served = |owner: &RegionName| {
-        *owner == region.name || (partners.contains(owner) && state.peer(owner).is_some())
+        *owner == region.name || config.stand_in_partners().any(|partner| partner == owner)
     };
     if let Some((owner, _)) = state.protected_key_regions().find(|(owner, _)| !is_served(owner)) {
         return Some(format!(
-            "it has protected keys of {owner}, which nobody can use here until a region of that name is paired and in [stand_in]"
+            "it has protected keys of {owner}, which nobody can use here until that name is in [stand_in]"
         ));
+    }
+
+    let mut partners = state.without_retired(config.stand_in_partners());
+    partners.sort();
+    partners.dedup();
+    let are_all_retired = partners.is_empty() && config.stand_in.is_some();
+    if are_all_retired && state.protected_key_regions().next().is_some() {
+        return Some(
+            "its protected keys have no second copy, because its stand-in partners are retired".to_owned(),
+        );
     }
     if let Some(row) = state
         .protected_accounts()
-        .find(|row| !row.partners.is_empty() && row.partners != partners)
+        .find(|row| !row.partners.is_empty() && state.without_retired(&row.partners) != partners)
     {
         return Some(format!(
             "the partners of account {} differ from [stand_in]",
             row.account
         ));
     }
-    let Some(keys) = state.gaps(&Vec::from_iter(partners)).remove(&Gap::Conversion) else {
+    let Some(keys) = state.gaps(&partners).remove(&Gap::Conversion) else {
         return pending_failback(config, state);
     };
     Some(format!(

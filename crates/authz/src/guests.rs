@@ -35,7 +35,9 @@ pub(crate) fn is_allowed_for_guests(issuer: &RegionName, action: Action, resourc
     // The issuer's copy of an imported key may lack the material.
     let issuer_has_material = match resource {
         Resource::Key(resolved) => {
-            resolved.key.origin == KeyOrigin::AwsKms && has_copy_in(&resolved.key, issuer)
+            // A retired owner is no longer listed among the copies.
+            let has_copy = has_copy_in(&resolved.key, issuer) || resolved.key.owner() == Some(issuer);
+            resolved.key.origin == KeyOrigin::AwsKms && has_copy
         }
         _ => false,
     };

@@ -8,9 +8,12 @@
 
 use crate::{Keyring, region_of};
 use aws_lc_rs::digest::{Digest, SHA256, digest};
-use kms_crypto::region::{HpkePublicKey, RegionVerifyingKey, SessionKey, SessionKeyContext, ShipmentHeader};
+use kms_crypto::region::{
+    HpkePublicKey, RegionIncarnation, RegionVerifyingKey, SessionKey, SessionKeyContext, ShipmentHeader,
+};
 use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{CryptoError, Fields, SecretBytes};
+use kms_domain::model::council::CouncilMember;
 use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use kms_domain::{KmsError, State};
@@ -162,10 +165,10 @@ impl Keyring {
             let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), key_for_source);
             opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
         } else {
-            let peer = state.site(&source).ok_or_else(invalid)?;
+            let issuer = issuer(state, &source).ok_or_else(invalid)?;
             let mut frames = others.chunks_exact(2);
             let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
-            self.decrypt_session_key(state, peer, id, frame.ok_or_else(invalid)?[1])
+            self.decrypt_session_key(state, &issuer, id, frame.ok_or_else(invalid)?[1])
         };
 
         let session = key
@@ -184,18 +187,21 @@ impl Keyring {
     fn decrypt_session_key(
         &self,
         state: &State,
-        peer: &PeerRegion,
+        issuer: &CouncilMember,
         id: AccessKeyId,
         frame: &[u8],
     ) -> Result<Arc<SessionKey>, CryptoError> {
         let region = state.region().ok_or(CryptoError::PeerFrame)?;
-        let source = incarnation_of_peer(peer);
+        let source = RegionIncarnation {
+            region: issuer.region.clone(),
+            incarnation: issuer.incarnation,
+        };
         let destination = incarnation_of_region(region);
 
         let cache_fields = Fields::new(PLACE_LABEL)
             .incarnation(&source.incarnation)
             .incarnation(&destination.incarnation)
-            .bytes(&peer.signing_public)
+            .bytes(&issuer.signing_public)
             .text(id.as_str())
             .bytes(frame);
         let mut cache_key = [0; 32];
@@ -213,12 +219,24 @@ impl Keyring {
         let header = ShipmentHeader::parse(frame)?;
         let row = state.hpke_key(header.hpke_key_id).ok_or(CryptoError::PeerFrame)?;
         let pair = self.unwrap_hpke_key(region, row)?;
-        let signed_by = RegionVerifyingKey::from_bytes(peer.signing_public);
+        let signed_by = RegionVerifyingKey::from_bytes(issuer.signing_public);
         let key = Arc::new(SessionKey::decrypt_from(frame, &place, &pair, &signed_by)?);
 
         self.session_keys.insert(cache_key, Arc::clone(&key));
         Ok(key)
     }
+}
+
+/// Returns the identity that verifies the tokens of another region: a paired site, or one that was retired.
+fn issuer(state: &State, name: &RegionName) -> Option<CouncilMember> {
+    let Some(peer) = state.site(name) else {
+        return state.retired_member(name).cloned();
+    };
+    Some(CouncilMember {
+        region: peer.name.clone(),
+        incarnation: peer.incarnation,
+        signing_public: peer.signing_public,
+    })
 }
 
 fn place(region: &Region, id: AccessKeyId) -> Fields {

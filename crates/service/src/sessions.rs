@@ -296,7 +296,10 @@ fn take_session(id: AccessKeyId, payload: &mut TokenPayload) -> Option<Session> 
 /// does not learn of revocations, so the access key that started the session must be active in this region.
 fn guest_expiry(state: &State, issuer: &RegionName, session: &Session, now: Timestamp) -> Option<Timestamp> {
     let issued_at_max = match state.loss(issuer).filter(|loss| loss.is_lost) {
-        Some(loss) => state.resolution(*loss.resolutions.last()?)?.motion.time,
+        Some(loss) => state
+            .resolution(*loss.resolutions.last()?)?
+            .motion
+            .last_session_of(issuer),
         None => now.plus_ms(ISSUER_AHEAD_MS_MAX),
     };
     let has_active_keys = session.inherited.origins.iter().all(|origin| match origin {

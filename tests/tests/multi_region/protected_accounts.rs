@@ -578,7 +578,7 @@ async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyh
     ] {
         sites.prints(&line, "").await?;
     }
-    reported(&sites.cluster, "protection_incomplete", "nobody can use").await?;
+    reported(&sites.cluster, "protection_incomplete", "no second copy").await?;
     sites.prints(&list_copies, "INC-4211").await?;
     assert!(sites.call(STAND_IN, "Decrypt", ciphertext.clone()).await.is_err());
 

@@ -55,15 +55,16 @@ impl AdminCall {
                 .config
                 .stand_in
                 .iter()
-                .flat_map(|section| state.gaps(&section.regions))
+                .flat_map(|section| state.gaps(&state.without_retired(&section.regions)))
                 .map(|(gap, keys)| (gap.as_str().to_owned(), keys))
                 .collect(),
             protected_accounts: state
                 .protected_accounts()
                 .map(|row| {
+                    let partners = state.without_retired(&row.partners);
                     (
                         row.account.to_string(),
-                        Vec::from_iter(row.partners.iter().map(RegionName::as_str)).join(","),
+                        Vec::from_iter(partners.iter().map(RegionName::as_str)).join(","),
                     )
                 })
                 .collect(),
@@ -100,7 +101,7 @@ impl AdminCall {
             break_glass: state.newest_loss().is_some_and(|loss| {
                 loss.motion.is_break_glass() && !loss.motion.lost.contains(&self.config.region)
             }),
-            standing_in_for: self.readiness.standing_in_for(),
+            standing_in_for: self.standing_in_for(state),
             unchecked_partners: self.replication.unchecked_partners(state),
             stand_in_partners: self.replication.stand_in_partners(state).into_iter().collect(),
             balancer_outdated: self.readiness.has_outdated_balancer(),
@@ -137,9 +138,21 @@ impl AdminCall {
         }
     }
 
+    /// A retired region has no other site, so serving its callers is not a sign of an outage.
+    fn standing_in_for(&self, state: &State) -> Vec<String> {
+        let mut regions = self.readiness.standing_in_for();
+        regions.retain(|name| {
+            !name
+                .parse::<RegionName>()
+                .is_ok_and(|region| state.is_retired(&region))
+        });
+        regions
+    }
+
     fn outage_forecast(&self, state: &State) -> v1::OutageForecast {
         let section = self.config.stand_in.clone().unwrap_or_default();
-        let forecast = state.outage_forecast(&section.regions, section.guest_sessions);
+        let forecast =
+            state.outage_forecast(&state.without_retired(&section.regions), section.guest_sessions);
         let kmip = state.kmip_scopes().next().map(|_| KMIP_DOUBT.to_owned());
 
         v1::OutageForecast {

@@ -144,7 +144,7 @@ impl Router<'_> {
         }
 
         if self.forwarder.is_some() {
-            self.api.balancing.readiness.record_standing_in(region);
+            self.record_standing_in(region);
         }
         self.manage(auth, incoming)
             .await
@@ -190,7 +190,7 @@ impl Router<'_> {
             }
         }
 
-        self.api.balancing.readiness.record_standing_in(region);
+        self.record_standing_in(region);
         let (result, routing) = self.run_here(auth, incoming).await;
 
         if has_plaintext && routing.needs_addressed_region() && may_forward_secrets() {
@@ -225,6 +225,13 @@ impl Router<'_> {
             ));
         }
         result.map(Outcome::Local)
+    }
+
+    /// Counts a call that is served for `region`. For a retired region that is normal, and must raise no alert.
+    fn record_standing_in(&self, region: &RegionName) {
+        if !self.api.authenticator.node().view().state.is_retired(region) {
+            self.api.balancing.readiness.record_standing_in(region);
+        }
     }
 
     async fn try_addressed(&self, wait_max: Duration) -> Option<Outcome> {

@@ -102,7 +102,12 @@ fn describe(
     let state = key.state();
     let partners = &service.stand_in.regions;
     let outage_protection = (!partners.is_empty() && key.row().deletion.is_none()).then(|| {
-        let gaps: Vec<_> = state.gaps_of(key.row(), partners).map(Gap::as_str).collect();
+        let partners = state.without_retired(partners);
+        let gaps: Vec<_> = if partners.iter().all(|partner| *partner == service.region) {
+            vec![Gap::StandIn.as_str()]
+        } else {
+            state.gaps_of(key.row(), &partners).map(Gap::as_str).collect()
+        };
         if gaps.is_empty() {
             "protected".to_owned()
         } else {

@@ -102,7 +102,7 @@ impl Handle {
         })
     }
 
-    /// Returns each configured partner, and whether the two regions are set up to exchange revocations.
+    /// Returns each configured partner that is not retired, and whether the two regions are set up to exchange revocations.
     pub fn stand_in_partners(&self, state: &State) -> BTreeMap<String, bool> {
         let partners = &self.shared.partners;
         let is_set_up = |name| {
@@ -113,6 +113,7 @@ impl Handle {
         partners
             .0
             .keys()
+            .filter(|name| !state.is_retired(name))
             .map(|name| (name.to_string(), is_set_up(name)))
             .collect()
     }

@@ -68,7 +68,12 @@ async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (St
     let is_checked = |partner: &RegionName| {
         !header(NODES_IN_USE).is_empty() && header(LOST_AT).contains(&format!("{partner}="))
     };
-    if !node.config.stand_in_partners().all(is_checked) {
+    let partners = node
+        .raft
+        .view()
+        .state
+        .without_retired(node.config.stand_in_partners());
+    if !partners.iter().all(is_checked) {
         node.readiness.record_outdated_check();
     }
     // A region that is cut off cannot know that it was declared lost. If both sides have failed over, both stay ready.
