@@ -82,9 +82,9 @@ impl AdminCall {
         request: v1::DismissFromCouncilRequest,
     ) -> Result<v1::DismissFromCouncilResponse, OperationError> {
         let region = region_name(&request.region)?;
-        self.check_leaves_no_orphans(&region).await?;
+        let view = self.view_after_first_heartbeats().await?;
+        self.check_manages_nothing(&view.state, &region).await?;
 
-        let view = self.view().await?;
         let subject = format!("dismiss-{region}");
         let glass = self.evaluate_break_glass(&view.state, &subject, request.break_glass.as_deref());
         let glass = glass.map_err(council_error)?;
@@ -97,6 +97,13 @@ impl AdminCall {
 
         self.check_dismisses_no_reachable_region(&view.state, &glass)
             .map_err(council_error)?;
+
+        // Break-glass dismisses only regions that are lost and unreachable.
+        let retires = request.break_glass.is_none() && self.dismissal_retires(&view.state, &region)?;
+        if retires {
+            let remedy = (!request.accept_loss).then_some("pass --accept-loss");
+            self.check_has_handed_over(&region, remedy).await?;
+        }
 
         self.decide_by(&request.reason, &glass, |state| {
             let members = current_members(state)?;
@@ -117,6 +124,10 @@ impl AdminCall {
             Ok((left.len() < members.len()).then_some(left))
         })
         .await?;
+
+        if retires {
+            self.finish_retirement(&region, &request.reason).await?;
+        }
 
         let council = Some(self.council().await?);
         Ok(v1::DismissFromCouncilResponse {

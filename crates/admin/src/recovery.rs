@@ -12,4 +12,5 @@ pub(crate) mod lost_revocations;
 mod readiness;
 pub(crate) mod refound_council;
 pub(crate) mod remake_replicas;
+pub(crate) mod retirement;
 pub(crate) mod rolled_back_changes;

@@ -5,11 +5,12 @@
 
 use crate::call::AdminCall;
 use crate::convert::{time, timestamp};
+use crate::recovery::retirement::explain_unpairing;
 use crate::region_identity::{SealingKeyParts, sealing_key, suite, without_scheme};
 use kms_crypto::region::{RegionIdentity, RegionIncarnation, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::Command;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::Timestamp;
+use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
 use kms_replication::{Handle, PeerHeartbeat};
@@ -36,11 +37,13 @@ impl AdminCall {
         &self,
         request: v1::UnpairRegionRequest,
     ) -> Result<v1::UnpairRegionResponse, OperationError> {
-        let region = request
+        let region: RegionName = request
             .region
             .parse()
             .map_err(|e| invalid(format!("region: {e}")))?;
-        self.command(&request, Command::UnpairRegion(region)).await?;
+        self.command(&request, Command::UnpairRegion(region.clone()))
+            .await
+            .map_err(|error| explain_unpairing(&self.raft.view().state, &region, error))?;
         Ok(v1::UnpairRegionResponse {})
     }
 

@@ -45,6 +45,7 @@ pub use key_ring::{KeyRing, KeyRingError};
 pub use limits::{Limits, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
 pub use local_region::{LocalRegion, Outcome, RegionFuture};
 pub use receiver::{Receiver, ReceiverOptions, receiver};
+pub use recovery::inventory::SiteInventory;
 pub use recovery::preview::FailoverPreview;
 pub use reseal::{incarnation_of_peer, incarnation_of_region};
 pub use witness::Witness;

@@ -4,6 +4,7 @@
 pub(crate) mod claims;
 pub(crate) mod dismissal;
 mod fence;
+pub(crate) mod inventory;
 pub(crate) mod peer_log_positions;
 pub(crate) mod preview;
 pub(crate) mod rollback_detection;

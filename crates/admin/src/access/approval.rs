@@ -218,10 +218,12 @@ impl AdminCall {
             request.pair_region.is_some(),
             request.link_key.is_some(),
             request.protect_account.is_some(),
+            request.dismiss_from_council.is_some(),
+            request.unpair_region.is_some(),
         ];
         if given.into_iter().filter(|is_set| *is_set).count() != 1 {
             return Err(invalid(
-                "set exactly one of pair_region, link_key and protect_account",
+                "set exactly one of pair_region, link_key, protect_account, dismiss_from_council and unpair_region",
             ));
         }
         Ok(v1::CheckApprovalResponse {})

@@ -49,6 +49,7 @@ rules! {
     DescribeKmipObject: Viewer;
     DescribeProxyStore: Viewer;
     DescribeReplication: Viewer;
+    DescribeRetirement: Viewer;
     GetCertificates: Viewer;
     GetCouncil: Viewer;
     GetKeyHierarchy: Viewer;
@@ -182,6 +183,5 @@ rules! {
             call.who,
             if call.lift_partners { ", and lift the stand-in partners' blocks of it" } else { "" }
         ));
-    UnpairRegion: Operator,
-        |call, _| always(format!("Stop trusting region {:?}.", call.region));
+    UnpairRegion: Operator, subjects::unpair_region;
 }

@@ -267,11 +267,20 @@ pub(super) fn abandon_replicas(request: &v1::AbandonReplicasRequest, _: &State) 
 
 /// Break-glass already takes two operators.
 pub(super) fn dismiss_from_council(request: &v1::DismissFromCouncilRequest, _: &State) -> Subject {
+    let loss = if request.accept_loss {
+        ", and give up the keys that exist only there"
+    } else {
+        ""
+    };
     let text = format!(
-        "Dismiss region {:?} from the council. Reason: {:?}.",
+        "Dismiss region {:?} from the council{loss}. Reason: {:?}.",
         request.region, request.reason
     );
     only_if(request.break_glass.is_none(), text)
+}
+
+pub(super) fn unpair_region(request: &v1::UnpairRegionRequest, _: &State) -> Subject {
+    always(format!("Stop trusting region {:?}.", request.region))
 }
 
 pub(super) fn acknowledge_audit_trail_loss(
@@ -285,11 +294,18 @@ pub(super) fn acknowledge_audit_trail_loss(
 }
 
 pub(super) fn check_approval(request: &v1::CheckApprovalRequest, state: &State) -> Subject {
-    match (&request.pair_region, &request.link_key, &request.protect_account) {
-        (Some(request), None, None) => pair_region(request, state),
-        (None, Some(request), None) => link_key(request, state),
-        (None, None, Some(request)) => protect_account(request, state),
-        // The handler rejects such a request.
-        _ => Ok(None),
+    // The handler rejects a request that does not have exactly one call.
+    if let Some(request) = &request.pair_region {
+        pair_region(request, state)
+    } else if let Some(request) = &request.link_key {
+        link_key(request, state)
+    } else if let Some(request) = &request.protect_account {
+        protect_account(request, state)
+    } else if let Some(request) = &request.dismiss_from_council {
+        dismiss_from_council(request, state)
+    } else if let Some(request) = &request.unpair_region {
+        unpair_region(request, state)
+    } else {
+        Ok(None)
     }
 }

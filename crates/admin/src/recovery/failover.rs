@@ -4,16 +4,14 @@
 mod plan;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::break_glass::BreakGlass;
 use crate::call::AdminCall;
 use crate::convert::time;
-use crate::council::{VOTING_TIMEOUT, council_error, current_members, member, own_name, refuse, region_name};
+use crate::council::{VOTING_TIMEOUT, council_error, current_members, member, refuse, region_name};
 use kms_domain::council::validate_motion;
 use kms_domain::model::council::{CouncilMember, Motion};
-use kms_domain::model::identity::{Account, AccountStatus};
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
@@ -41,6 +39,27 @@ impl AdminCall {
     /// Has the council declare regions lost, and waits until other regions have taken over their primary
     /// roles.
     pub(crate) async fn promote_after_loss(
+        &self,
+        request: v1::PromoteAfterLossRequest,
+    ) -> Result<v1::PromoteAfterLossResponse, OperationError> {
+        // A former member that is declared lost fences itself, and cannot hand anything over afterwards.
+        let view = self.view_after_first_heartbeats().await?;
+        for region in &request.lost {
+            let region = region_name(region)?;
+            if view.state.is_former_member(&region)
+                && request.although_it_answers
+                && self.is_reachable(&region)
+            {
+                let remedy = Some("stop its nodes to accept the loss");
+                self.check_has_handed_over(&region, remedy).await?;
+            }
+        }
+
+        Box::pin(self.fail_over(request)).await
+    }
+
+    /// Like `promote_after_loss`, but does not check what exists only in a former member.
+    pub(super) async fn fail_over(
         &self,
         request: v1::PromoteAfterLossRequest,
     ) -> Result<v1::PromoteAfterLossResponse, OperationError> {
@@ -72,8 +91,9 @@ impl AdminCall {
         }
 
         let outlook = self.preview_with_all_survivors(&plan.lost).await?;
-        let is_done = named.iter().all(|region| state.is_lost(region)) && outlook.copies.is_empty();
-        if is_done && !request.readmits && matches!(glass, BreakGlass::NotRequested) {
+        let has_failed_over = |region: &RegionName| state.is_lost(region) && !state.relies_on(region);
+        let is_done = named.iter().all(has_failed_over) && outlook.copies.is_empty();
+        if is_done && !request.readmits && !request.retires && matches!(glass, BreakGlass::NotRequested) {
             return Err(council_error(CouncilError::Refused(format!(
                 "resolution {} already declared {} lost, and no key is waiting for a primary: nothing is \
                  left to do",
@@ -159,42 +179,6 @@ impl AdminCall {
         Err(KmsError::Validation(format!("{region} {text}")).into())
     }
 
-    /// Fails if dismissing the region would strand keys or accounts. If an unreachable region is dismissed
-    /// without being declared lost, no other region can take over its roles.
-    pub(crate) async fn check_leaves_no_orphans(&self, region: &RegionName) -> Result<(), OperationError> {
-        let view = self.view_after_first_heartbeats().await?;
-        let state = &view.state;
-        let is_settled = state.is_lost(region) || self.is_reachable(region);
-        if state.has_homes_to_take(region) {
-            return Err(council_error(CouncilError::Refused(format!(
-                "{region} is still taking over the accounts and access keys of lost regions: try again later"
-            ))));
-        }
-        if !state.is_member(region) || is_settled || own_name(state).is_ok_and(|own| own == region) {
-            return Ok(());
-        }
-
-        let deadline = Instant::now() + VOTING_TIMEOUT;
-        let lost = std::slice::from_ref(region);
-        let outlook = self.replication.preview_failover(lost, deadline).await;
-        let outlook = outlook.map_err(council_error)?;
-        let keys = outlook.copies.len();
-        let is_home =
-            |account: &&Arc<Account>| account.home == *region && account.status != AccountStatus::Deleted;
-        let accounts = state.accounts().filter(is_home).count();
-        if keys + accounts + outlook.silent.len() == 0 {
-            return Ok(());
-        }
-
-        Err(council_error(CouncilError::Refused(format!(
-            "{region} is unreachable, and dismissing it would leave at least {} and {} without a primary \
-             ({} unreachable): fail over first (`kmsctl disaster promote --lost {region}`)",
-            count(keys, "key"),
-            count(accounts, "account"),
-            count(outlook.silent.len(), "other region")
-        ))))
-    }
-
     /// Builds the motion, provided that `seen` is still the newest resolution. Returns `None` if a newer
     /// resolution has already decided the same, and fails if it decided something else.
     fn motion(
@@ -208,7 +192,9 @@ impl AdminCall {
         if let Some(newest) = newest.filter(|newest| newest.number > seen) {
             // Compare the members too: a resolution that declares the region lost but keeps its old
             // incarnation in the council has not readmitted it.
-            if newest.motion.lost == plan.lost && newest.motion.members == members_after(state, request)? {
+            let decided = &newest.motion;
+            let has_same_losses = decided.lost == plan.lost && decided.order.len() == plan.order.len();
+            if has_same_losses && decided.members == members_after(state, request)? {
                 return Ok(None);
             }
             return refuse(format!(

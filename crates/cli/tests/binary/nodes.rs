@@ -208,6 +208,7 @@ impl Admin for Service {
             waiting: 2,
             keys: Vec::new(),
         },
+        describe_retirement: admin::DescribeRetirementRequest => admin::DescribeRetirementResponse,
         get_losses: admin::GetLossesRequest => admin::GetLossesResponse {
             resolution: 7,
             reason: "INC-4211".to_owned(),

@@ -176,7 +176,7 @@ pub(super) async fn chain_of(
     Ok(chain)
 }
 
-fn pinned_member(state: &State, name: &RegionName) -> Result<CouncilMember, String> {
+pub(crate) fn pinned_member(state: &State, name: &RegionName) -> Result<CouncilMember, String> {
     let peer = state.peer(name).ok_or("the region is not paired with this one")?;
     Ok(CouncilMember {
         region: peer.name.clone(),

@@ -95,7 +95,10 @@ impl Failover {
     /// Returns the time between scans. A region reports its identities after it has returned, and stays fenced
     /// until they are taken over. The scans therefore slow down gradually, and never stop.
     fn scan_interval(&mut self, state: &State) -> Duration {
-        if state.losses().any(|loss| loss.is_lost) {
+        if state
+            .losses()
+            .any(|loss| loss.is_lost && !state.is_retired(&loss.region))
+        {
             self.complete_since = None;
         }
 
@@ -244,7 +247,8 @@ async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
 /// Records the return of each lost region whose heartbeat shows that it has adopted the resolution that
 /// declared it lost. From then on it no longer acts as a primary for its former keys.
 async fn record_returns(shared: &Shared, state: &State) {
-    let is_awaited = |loss: &&Arc<Loss>| loss.is_lost && state.is_member(&loss.region);
+    let is_awaited =
+        |loss: &&Arc<Loss>| loss.is_lost && state.is_member(&loss.region) && !state.is_retiring(&loss.region);
     for loss in state.losses().filter(is_awaited) {
         let heartbeat = shared.heartbeats.of(&loss.region);
         let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());

@@ -2,7 +2,7 @@
 //! moved, and it can no longer rely on receiving revocations.
 //!
 //! One peer may lie, so the region needs either resolutions that a majority has signed, or the word of most
-//! regions. A region that left the council without being lost is never fenced.
+//! regions. A region that left the council without being lost or retired is never fenced.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -101,13 +101,23 @@ pub(crate) async fn follow(shared: &Shared, peer: &RegionName, response: &pb::Gr
 
 /// Whether the two resolutions prove that this incarnation was dismissed while it was lost.
 fn is_proof(state: &State, own: &Region, loss: &Resolution, dismissal: &Resolution) -> bool {
+    if state.has_retired() {
+        return true;
+    }
+
+    let has_missed_loss = state.resolution(loss.number).is_none();
+    if !state.is_council_member() {
+        let is_of_former_member = loss.motion.retires(&own.name) && loss.motion.member(&own.name).is_none();
+        return has_missed_loss && is_of_former_member && has_majority(state, own, loss);
+    }
+
     // A region returns by adopting the resolution of its loss. If it has that resolution, it may have
     // returned and then left on purpose.
-    let has_missed_loss = state.is_council_member() && state.resolution(loss.number).is_none();
+    let has_not_returned = has_missed_loss || state.is_retiring(&own.name);
     let was_lost = loss.motion.lost.contains(&own.name);
     let was_dismissed = dismissal.number > loss.number && dismissal.motion.member(&own.name).is_none();
 
-    has_missed_loss
+    has_not_returned
         && was_lost
         && was_dismissed
         && has_majority(state, own, loss)

@@ -27,6 +27,7 @@ const FOR_VIEWERS: &[&str] = &[
     "DescribeKmipObject",
     "DescribeProxyStore",
     "DescribeReplication",
+    "DescribeRetirement",
     "GetCertificates",
     "GetCouncil",
     "GetKeyHierarchy",
@@ -290,6 +291,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         DeleteAccount: DeleteAccountRequest {};
         DeleteProxyStore: DeleteProxyStoreRequest {};
         DismissFromCouncil: DismissFromCouncilRequest {};
+        DismissFromCouncil: DismissFromCouncilRequest { accept_loss: true };
         LinkKey: LinkKeyRequest {};
         OfferKey: OfferKeyRequest { store: "aws".into(), key: key.clone(), encrypt: true };
         OfferKey: OfferKeyRequest { store: "aws".into(), key: key.clone(), encrypt: true, decrypt: true };

@@ -6,7 +6,7 @@ use super::{members_after, names};
 use crate::call::AdminCall;
 use crate::council::{own_name, refuse};
 use kms_domain::State;
-use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, READMISSION_LEVEL};
+use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, READMISSION_LEVEL, RETIREMENT_LEVEL};
 use kms_domain::model::council::CouncilMember;
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::RegionName;
@@ -16,14 +16,14 @@ use kms_replication::CouncilError;
 /// The lost regions, and the order in which regions take over their primary roles.
 pub(super) struct FailoverPlan {
     pub(super) lost: Vec<RegionName>,
-    /// All members of the council. The lost ones come last.
+    /// The members of the council, except those that retire. The lost ones come last.
     pub(super) order: Vec<RegionName>,
 }
 
 impl FailoverPlan {
     /// Returns the regions that are not lost, in the order of succession.
     pub(super) fn survivors(&self) -> &[RegionName] {
-        &self.order[..self.order.len() - self.lost.len()]
+        &self.order[..self.order.partition_point(|region| !self.lost.contains(region))]
     }
 }
 
@@ -56,6 +56,7 @@ impl AdminCall {
         planner.check_own_region()?;
         planner.check_named_regions()?;
         planner.check_request_is_current()?;
+        planner.check_retirement_level()?;
 
         let lost = planner.lost_regions()?;
         let order = planner.order_of_succession(&lost, first)?;
@@ -101,7 +102,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Fails unless the named regions are other members of the council, to which the request can apply.
+    /// Fails unless the named regions are other members or former members, to which the request can apply.
     fn check_named_regions(&self) -> Result<(), CouncilError> {
         let Self {
             state,
@@ -126,10 +127,14 @@ impl Planner<'_> {
         if named.is_empty() {
             return refuse("specify at least one lost region".into());
         }
-        if let Some(non_member) = named
-            .iter()
-            .find(|region| members.iter().all(|m| m.region != **region))
-        {
+        if request.readmits && request.retires {
+            return refuse("a region cannot be both readmitted and retired".into());
+        }
+
+        let is_known = |region: &RegionName| {
+            state.is_member(region) || (!request.readmits && state.is_former_member(region))
+        };
+        if let Some(non_member) = named.iter().find(|region| !is_known(region)) {
             return refuse(format!("{non_member} is not a member of the council"));
         }
 
@@ -171,6 +176,43 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Whether the resolution retires a region. A member keeps retiring unless the request names it.
+    fn retires(&self, region: &RegionName) -> bool {
+        if self.named.contains(region) {
+            self.request.retires || !self.state.is_member(region)
+        } else {
+            self.state.is_retiring(region)
+        }
+    }
+
+    /// Fails if the request retires a region, and a remaining member would let that region return.
+    fn check_retirement_level(&self) -> Result<(), CouncilError> {
+        let Some(retired) = self.named.iter().find(|region| self.retires(region)) else {
+            return Ok(());
+        };
+
+        let is_lacking = |region: &&RegionName| {
+            let remains = !self.named.contains(*region) && !self.state.is_lost(region);
+            remains && self.level_of(region) < Some(RETIREMENT_LEVEL)
+        };
+        let mut regions = self.members.iter().map(|member| &member.region);
+        match regions.find(is_lacking) {
+            Some(lacking) => refuse(format!(
+                "cannot retire {retired} until {lacking} reports feature level {RETIREMENT_LEVEL}: upgrade it, and \
+                 run `kmsctl region raise-feature-level` there"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn level_of(&self, region: &RegionName) -> Option<u32> {
+        if region == self.own {
+            Some(self.level)
+        } else {
+            self.call.replication.feature_level(region)
+        }
+    }
+
     /// Returns the regions that the resolution declares lost. With break-glass, those are all but this one.
     /// Without it, a majority must be left.
     fn lost_regions(&self) -> Result<BTreeSet<&RegionName>, CouncilError> {
@@ -186,9 +228,13 @@ impl Planner<'_> {
             return Ok(lost);
         }
 
-        let up = members.len() - lost.len();
+        let up = members
+            .iter()
+            .filter(|member| !lost.contains(&member.region))
+            .count();
         let is_majority = up * 2 > members.len();
-        if !is_majority {
+        let retires_one_of_two = members.len() == 2 && lost.iter().all(|region| self.retires(region));
+        if !is_majority && !retires_one_of_two {
             return refuse(format!(
                 "only {up} of {} regions would be left, which is not a majority: wait until another region \
                  is reachable, or see --break-glass",
@@ -230,6 +276,7 @@ impl Planner<'_> {
         first: Option<&RegionName>,
     ) -> Result<Vec<RegionName>, CouncilError> {
         let mut order: Vec<RegionName> = self.members.iter().map(|member| member.region.clone()).collect();
+        order.retain(|region| !self.retires(region));
         order.sort_by_key(|region| {
             (
                 lost.contains(region),
@@ -252,17 +299,10 @@ impl Planner<'_> {
         lost: &BTreeSet<&RegionName>,
         order: &[RegionName],
     ) -> Result<(), CouncilError> {
-        let level_of = |region: &RegionName| {
-            if region == self.own {
-                Some(self.level)
-            } else {
-                self.call.replication.feature_level(region)
-            }
-        };
         let up = order
             .iter()
             .filter(|region| !lost.contains(region) && !self.state.is_witness(region));
-        check_successor(up.map(|region| (region, level_of(region))))
+        check_successor(up.map(|region| (region, self.level_of(region))))
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) enum CouncilCommand {
     },
     /// Remove a region from the council; this needs a majority of the members
     Dismiss {
-        /// Region to dismiss; it does not have to be reachable
+        /// Region to dismiss; it does not have to be reachable, but must not manage accounts or keys
         region: String,
         #[command(flatten)]
         why: Reason,
@@ -41,6 +41,9 @@ pub(crate) enum CouncilCommand {
         /// a second operator repeats the command
         #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]
         break_glass: Option<String>,
+        /// After a failover, dismiss a running site although keys exist only there
+        #[arg(long, conflicts_with = "break_glass")]
+        accept_loss: bool,
         /// Do not ask for confirmation (it is never asked for without a terminal)
         #[arg(long, short)]
         yes: bool,
@@ -98,6 +101,7 @@ impl CouncilCommand {
                 region,
                 why,
                 break_glass,
+                accept_loss,
                 yes,
             } => {
                 // A request for an approval changes nothing.
@@ -110,6 +114,7 @@ impl CouncilCommand {
                     region: region.clone(),
                     reason: why.reason.clone(),
                     break_glass: break_glass.clone(),
+                    accept_loss: *accept_loss,
                 };
                 let response = connection.call(request).await?;
                 if let Some(approval) = &response.approval {
@@ -146,7 +151,8 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
     };
     format!(
         "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot \
-         fail over. A region that is dismissed while it is lost can never return with its old disks."
+         fail over. A region that is dismissed after a failover, without a failback, is fenced and can never \
+         return with its old disks."
     )
 }
 

@@ -83,7 +83,7 @@ Examples:
   kmsctl -c eu-west-1 disaster failover --lost us-east-1 --to eu-west-1 --dry-run
   kmsctl -c eu-west-1 disaster failover --lost us-east-1 --to eu-west-1 --reason INC-4211")]
 pub(crate) struct Promote {
-    /// Region that is lost; repeat for each region that is down
+    /// Region that is lost, even if it was already dismissed; repeat for each region that is down
     #[arg(long, value_name = "REGION", required = true)]
     lost: Vec<String>,
     /// Reason to store permanently in the council's resolution; at most 256 characters
@@ -257,6 +257,7 @@ impl Promote {
             list_keys: self.keys,
             break_glass: self.break_glass.clone(),
             readmits: self.readmits,
+            retires: false,
         };
         let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
         if !changes_nothing {

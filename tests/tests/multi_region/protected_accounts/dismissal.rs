@@ -1,0 +1,61 @@
+//! Dismissing a site that still runs.
+
+use super::{LOST, OWNER, STAND_IN, SUCCESSOR, Sites, WITNESS, encrypt};
+use kms_harness::calls::reported;
+use serde_json::json;
+
+fn assert_refused(sites: &Sites, line: &str, reason: &str) {
+    let outcome = format!("{:?}", sites.kmsctl(line));
+    assert!(
+        outcome.starts_with("Err") && outcome.contains(reason),
+        "{line}: {outcome}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> anyhow::Result<()> {
+    let sites = Sites::start("dismiss_running").await?;
+    sites.protect(LOST).await?;
+    let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
+    sites
+        .create_key(OWNER, "alias/imported", json!({"Origin": "EXTERNAL"}))
+        .await?;
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt("alias/app"), &key)
+        .await?;
+
+    let dismiss = |region: &str| format!("-c {region} council dismiss {LOST} --yes");
+    for region in [LOST, SUCCESSOR] {
+        assert_refused(&sites, &dismiss(region), "still manages 1 key and 1 account");
+    }
+    assert_refused(&sites, &dismiss(WITNESS), "is a witness");
+
+    sites.kmsctl(&format!(
+        "-c {SUCCESSOR} disaster promote --lost {LOST} --although-it-answers --yes"
+    ))?;
+    sites
+        .prints(
+            &format!("-c {SUCCESSOR} disaster status -o json"),
+            r#""Returned": true"#,
+        )
+        .await?;
+    sites
+        .prints(&format!("-c {SUCCESSOR} accounts list"), SUCCESSOR)
+        .await?;
+    assert_refused(&sites, &dismiss(SUCCESSOR), "1 key would be lost");
+
+    sites
+        .prints(&format!("{} --accept-loss", dismiss(SUCCESSOR)), "")
+        .await?;
+    for region in [SUCCESSOR, WITNESS] {
+        sites
+            .prints(&format!("-c {region} region unpair {LOST} --yes"), "")
+            .await?;
+    }
+
+    let encrypted = sites.call(STAND_IN, "Encrypt", encrypt("alias/app")).await?;
+    assert_eq!(encrypted["KeyId"], key);
+    reported(&sites.cluster, "fenced", "dismissed").await?;
+    sites.cluster.passed();
+    Ok(())
+}
