@@ -79,14 +79,26 @@ pub(crate) fn haproxy_config(
     };
     let bind = endpoint.bind.unwrap_or(default_bind);
 
+    // The successor's nodes take the place of a retired region's own.
+    let is_retired = !topology.regions.contains_key(region);
+    let site = if is_retired {
+        topology.successor_of(region)
+    } else {
+        region
+    };
+
     let address = |port| SocketAddr::new(bind, port);
     write_https(
         &mut text,
         topology,
         region,
+        site,
         address(endpoint.port()),
         &endpoint.url(),
     )?;
+    if is_retired {
+        return Ok(text + &check_backends(topology, region, site)?);
+    }
 
     let grpc = (
         "grpc",
@@ -114,30 +126,31 @@ listen {region}-{name}
             checked_servers(topology, region, region, listener)?
         )?;
     }
-    Ok(text + &check_backends(topology, region)?)
+    Ok(text + &check_backends(topology, region, site)?)
 }
 
-/// Writes the sections for AWS clients.
+/// Writes the sections for the AWS clients of `region`, which normally go to the nodes of `site`.
 fn write_https(
     text: &mut String,
     topology: &Topology,
     region: &str,
+    site: &str,
     address: SocketAddr,
     url: &str,
 ) -> anyhow::Result<()> {
-    let own = servers(topology, region, region, Listener::Http)?;
+    let own = servers(topology, region, site, Listener::Http)?;
     let again = format!("abns@concord-{address}");
     let choice = choice_of_node(&own);
     let minority = own.len() / 2;
     let mut may_be_lost = String::from("    acl may_be_lost always_false");
-    for stand_in in topology.stand_ins_of(region) {
+    for stand_in in topology.stand_ins_of(site) {
         write!(
             may_be_lost,
-            "\n    acl may_be_lost nbsrv({region}-{region}-lost-at-{stand_in}) gt 0"
+            "\n    acl may_be_lost nbsrv({region}-{site}-lost-at-{stand_in}) gt 0"
         )?;
     }
     let conditions = format!(
-        "    tcp-request content set-var(sess.ready) nbsrv({region}-nodes-of-{region})
+        "    tcp-request content set-var(sess.ready) nbsrv({region}-nodes-of-{site})
     acl has_nodes var(sess.ready) -m int gt 0
     acl just_lost_node nbsrv({region}-recent),sub(sess.ready) gt 0
     # A condition on the date itself would wait for the date to change.
@@ -192,7 +205,7 @@ backend {region}-https
             server.tracking
         )?;
     }
-    for stand_in in topology.stand_ins_of(region) {
+    for stand_in in topology.stand_ins_of(site) {
         for server in servers(topology, region, stand_in, Listener::Http)? {
             writeln!(text, "    {} backup", server.tracking)?;
         }

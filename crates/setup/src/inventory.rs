@@ -133,6 +133,8 @@ impl Topology {
             "replication" => self
                 .regions
                 .keys()
+                // A site must stay connected until it has handed everything over and has learned of its dismissal.
+                .chain(self.retired())
                 .map(|region| format!("{region}-replication"))
                 .collect(),
             _ => vec![listener.authority.clone()],

@@ -75,6 +75,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # [stand_in]                    # Optional: these regions serve each other's endpoints during an outage
 # regions = ["us-east-1", "eu-west-1"]
 # protected_accounts = []       # Optional: the ordinary keys of these accounts get copies in all those regions
+# retired = []                  # Optional: those of the regions that have no site any more, but keep their callers
 # guest_sessions = false        # Optional: true makes them accept each other's sessions
 # forward_plaintexts = false    # Optional: true forwards the calls that a stand-in cannot serve
 

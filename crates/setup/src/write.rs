@@ -114,6 +114,9 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     for region in topology.regions.keys() {
         writer.region(region)?;
     }
+    for region in topology.retired() {
+        writer.balancer(region)?;
+    }
     write_inventory(topology, &paths.out)?;
     for profile in topology.personal_profiles() {
         writer.issue(&profile)?;
@@ -235,14 +238,21 @@ impl Writer<'_> {
         }
 
         nodes.iter().try_for_each(|node| self.node(node))?;
-        let haproxy = folder.join("haproxy.cfg");
-        if let Some(endpoint) = self.topology.endpoints.get(region)
-            && let Some(balancer) = &self.topology.balancer
-        {
-            let text = haproxy_config(self.topology, region, endpoint, balancer)?;
-            self.write_if_changed(&haproxy, &text)?;
-        }
+        self.balancer(region)?;
         kubernetes.map_or(Ok(()), |section| self.release(region, section))
+    }
+
+    /// Writes the configuration of a region's load balancer, if it has one.
+    fn balancer(&mut self, region: &str) -> anyhow::Result<()> {
+        let topology = self.topology;
+        let (Some(endpoint), Some(balancer)) = (topology.endpoints.get(region), &topology.balancer) else {
+            return Ok(());
+        };
+
+        let folder = self.paths.out.join(region);
+        private_folder(&folder)?;
+        let text = haproxy_config(topology, region, endpoint, balancer)?;
+        self.write_if_changed(&folder.join("haproxy.cfg"), &text)
     }
 
     /// Generates a region's root key file if it is missing, and copies it to the folders of its nodes.

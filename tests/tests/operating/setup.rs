@@ -7,6 +7,7 @@ mod generated;
 mod kmip;
 pub(crate) mod manual;
 mod renewal;
+mod retirement;
 mod runbooks;
 mod seals;
 

@@ -16,6 +16,7 @@ mod membership;
 mod protection;
 mod regions;
 mod report;
+mod retirement;
 mod seals;
 mod survey;
 

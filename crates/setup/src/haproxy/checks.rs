@@ -92,8 +92,8 @@ pub(super) fn checked_servers(
     ))
 }
 
-/// Returns the sections that carry no calls.
-pub(super) fn check_backends(topology: &Topology, endpoint: &str) -> anyhow::Result<String> {
+/// Returns the sections that carry no calls. `site` is the region whose nodes normally serve the endpoint.
+pub(super) fn check_backends(topology: &Topology, endpoint: &str, site: &str) -> anyhow::Result<String> {
     let mut text = format!(
         "
 # The remaining backends carry no calls. This one counts the nodes that were ready a few seconds ago.
@@ -101,9 +101,9 @@ backend {endpoint}-recent
     default-server fall 10 rise 4
 {}
 ",
-        checked_servers(topology, endpoint, endpoint, Listener::Http)?
+        checked_servers(topology, endpoint, site, Listener::Http)?
     );
-    for region in std::iter::once(endpoint).chain(topology.stand_ins_of(endpoint)) {
+    for region in std::iter::once(site).chain(topology.stand_ins_of(site)) {
         let nodes = checked_servers(topology, endpoint, region, Listener::Http)?;
         writeln!(text, "\nbackend {endpoint}-nodes-of-{region}\n{nodes}")?;
         for partner in topology.stand_ins_of(region) {

@@ -1,6 +1,7 @@
 //! The regions' shared host names, the regions that stand in for each other, and the load balancers.
 
 use super::kubernetes::is_host;
+use super::validate::check_name;
 use super::{KMIP_PORT, Listener, PORT_BASE, Topology, host_and_port, without_brackets};
 use anyhow::{Context, ensure};
 use ipnet::IpNet;
@@ -35,6 +36,9 @@ pub(crate) struct StandIn {
     /// The regions store this setting in their state.
     #[serde(default, skip_serializing)]
     protected_accounts: Vec<String>,
+    /// Those of `regions` that have no site. The nodes know them from the council's resolutions.
+    #[serde(default, skip_serializing)]
+    retired: Vec<String>,
 }
 
 /// The `[balancer]` section.
@@ -110,7 +114,7 @@ impl Topology {
         let mut addresses = BTreeSet::new();
         for (region, endpoint) in &self.endpoints {
             ensure!(
-                self.regions.contains_key(region),
+                self.regions.contains_key(region) || self.retired().contains(region),
                 "endpoints.{region} has no [regions.NAME] section"
             );
             ensure!(
@@ -160,17 +164,30 @@ impl Topology {
             );
         }
 
-        if let Some(StandIn { regions, .. }) = &self.stand_in {
+        if let Some(StandIn { regions, retired, .. }) = &self.stand_in {
             ensure!(
                 regions.len() >= 2 && BTreeSet::from_iter(regions).len() == regions.len(),
                 "stand_in.regions must list at least two regions, each of them once"
             );
             for region in regions {
                 ensure!(
-                    self.regions.contains_key(region),
-                    "{region:?} in stand_in.regions has no [regions.NAME] section"
+                    self.regions.contains_key(region) || retired.contains(region),
+                    "{region:?} in stand_in.regions has no [regions.NAME] section. If you are retiring its site, \
+                     also list it in stand_in.retired"
                 );
             }
+
+            for region in retired {
+                check_name("region", region, 32)?;
+                ensure!(
+                    regions.contains(region) && !self.regions.contains_key(region),
+                    "{region:?} in stand_in.retired must be in stand_in.regions, and have no [regions.NAME] section"
+                );
+            }
+            ensure!(
+                regions.iter().any(|region| !retired.contains(region)),
+                "stand_in.regions must list a region that is not retired"
+            );
         }
 
         ensure!(
@@ -187,8 +204,30 @@ impl Topology {
             .map_or(&[], |section| &section.protected_accounts)
     }
 
-    /// Returns the other regions that stand in for a region. It also stands in for each of them.
+    /// Returns the regions that have no site, and whose callers the stand-in regions serve.
+    pub fn retired(&self) -> &[String] {
+        self.stand_in.as_ref().map_or(&[], |section| &section.retired)
+    }
+
+    /// Returns the site that takes over from a region which has left the topology: the home region, unless only
+    /// other sites serve its callers.
+    pub fn successor_of(&self, region: &str) -> &str {
+        let stand_ins = self.stand_ins_of(region);
+        match stand_ins.first() {
+            Some(first) if !stand_ins.contains(&self.home_region()) => first,
+            _ => self.home_region(),
+        }
+    }
+
+    /// Returns the other sites that stand in for a region.
     pub fn stand_ins_of(&self, region: &str) -> Vec<&str> {
+        let mut partners = self.partners_of(region);
+        partners.retain(|partner| self.regions.contains_key(*partner));
+        partners
+    }
+
+    /// Returns the other regions for which a region stands in, including the retired ones.
+    pub(super) fn partners_of(&self, region: &str) -> Vec<&str> {
         match &self.stand_in {
             Some(StandIn { regions, .. }) if regions.iter().any(|listed| listed == region) => regions
                 .iter()
@@ -202,7 +241,7 @@ impl Topology {
     /// Returns the shared host names at which callers may reach a region's nodes.
     pub(crate) fn shared_hosts_of(&self, region: &str) -> Vec<String> {
         std::iter::once(region)
-            .chain(self.stand_ins_of(region))
+            .chain(self.partners_of(region))
             .filter_map(|served| self.endpoints.get(served))
             .map(Endpoint::host)
             .collect()

@@ -92,7 +92,7 @@ impl Topology {
             overlay.insert("admin".to_owned(), section("approvals", true));
         }
         if let Some(stand_in) = &self.stand_in
-            && !self.stand_ins_of(region).is_empty()
+            && !self.partners_of(region).is_empty()
         {
             overlay.insert("stand_in".to_owned(), Table::try_from(stand_in)?.into());
         }

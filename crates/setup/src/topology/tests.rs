@@ -229,6 +229,8 @@ fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
         ("10.0.9.1", "10.0.8.1", "balancer.source"),
         (", \"eu-west-1\"", "", "at least two regions"),
         ("\"eu-west-1\"", "\"x\"", "in stand_in.regions"),
+        ("retired = []", "retired = ['x']", "in stand_in.retired"),
+        ("retired = []", "retired = ['eu-west-1']", "in stand_in.retired"),
         ("\"b\"", "\"kms-1.example.com:7106\"", "7 apart"),
         ("viewers = []", "viewers = ['bob']", "Choose one role"),
         ("log.format", "admin.approvals", "cannot set admin.approvals"),

@@ -178,7 +178,7 @@ impl Topology {
     }
 }
 
-fn check_name(field: &str, name: &str, length_max: usize) -> anyhow::Result<()> {
+pub(super) fn check_name(field: &str, name: &str, length_max: usize) -> anyhow::Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     anyhow::ensure!(
         (1..=length_max).contains(&name.len()) && name.bytes().all(is_allowed),

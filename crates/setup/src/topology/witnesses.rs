@@ -44,7 +44,7 @@ impl Topology {
             ensure!(
                 self.home_region() != region
                     && !self.endpoints.contains_key(region)
-                    && self.stand_ins_of(region).is_empty(),
+                    && self.partners_of(region).is_empty(),
                 "the witness {region} serves no callers, so it cannot be in home_region, [endpoints] or [stand_in]"
             );
         }

@@ -12,9 +12,10 @@ use kms_setup::topology::Topology;
 use super::compare::{Action, Call, Difference, Manual};
 use super::installation::Installation;
 use super::report::Report;
+use super::retirement::Retirement;
 use super::{
     absolute, account, backups, council, declared_seals, differences, guards, membership, protection,
-    regions, seals, survey, usage,
+    regions, retirement, seals, survey, usage,
 };
 use crate::failure::Failure;
 use crate::options::Options;
@@ -27,7 +28,8 @@ The command does only what is missing, and is safe to interrupt and to run again
 PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
 
 It asks before it adds, moves or removes nodes of an existing region, or stops requiring backups. Without a
-terminal or --yes, it only warns.
+terminal or --yes, it only warns. It retires a site that has left PLAN only if --retire names it
+(docs/runbooks/retire-site.md).
 
 It ends with the steps that remain, such as restarting a node (docs/operations/changes.md). It then exits with
 status 5 only if a file, pkcs11 or kms seal does not open, or if the topology has approvals = true or
@@ -53,11 +55,14 @@ pub(super) struct Apply {
     /// Wait until every member serves, list the differences from the topology, and change nothing
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
+    #[command(flatten)]
+    retirement: Retirement,
 }
 
 impl Apply {
     pub(super) fn run(&self, options: &Options) -> Result<(), Failure> {
         let topology = Topology::read(&self.plan).map_err(usage)?;
+        self.retirement.check_names(&topology)?;
         let out = absolute(&self.out)?;
         let installation = Installation::open(topology, out, self.operator.as_deref(), self.wait, options)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -78,7 +83,7 @@ impl Apply {
         } else {
             tasks.block_on(
                 &runtime,
-                Box::pin(run_steps(&installation, self.yes, &mut report)),
+                Box::pin(run_steps(&installation, self.yes, &self.retirement, &mut report)),
             )
         };
 
@@ -131,6 +136,8 @@ async fn dry_run(installation: &Installation, report: &mut Report) -> Result<Vec
 
     let all = survey::survey(installation).await?;
     guards::check(installation, &all)?;
+    Box::pin(retirement::list_unlisted(installation, &all, report)).await;
+
     for region in all.iter().filter(|region| region.live.is_some()) {
         seals::check_root_keys(installation, region, report);
         backups::ask_to_declare(installation, region, report);
@@ -144,12 +151,18 @@ async fn dry_run(installation: &Installation, report: &mut Report) -> Result<Vec
 async fn run_steps(
     installation: &Installation,
     yes: bool,
+    retirement: &Retirement,
     report: &mut Report,
 ) -> Result<Vec<Difference>, Failure> {
     seals::distribute(installation, report).await?;
 
     let mut all = survey::survey(installation).await?;
     guards::check(installation, &all)?;
+    if Box::pin(retirement.run(installation, &all, report)).await? {
+        all = survey::survey(installation).await?;
+    }
+    Box::pin(retirement::list_unlisted(installation, &all, report)).await;
+
     for region in &all {
         seals::check_root_keys(installation, region, report);
     }

@@ -180,7 +180,7 @@ fn check_unknown_to(installation: &Installation, peer: &LiveRegion, name: &str) 
             &format!(
                 "cannot tell whether {name} is new: {peer} knows {unlisted}, which is not in the topology"
             ),
-            &format!("Add {unlisted} to the topology. If it is gone for good, dismiss and unpair it first."),
+            &format!("Add {unlisted} to the topology. Add and retire sites in separate runs."),
         ),
         None => Ok(()),
     }

@@ -22,6 +22,7 @@ pub(super) enum Step {
     AccessKey,
     Profiles,
     Protection,
+    Retirement,
 }
 
 /// The steps and warnings of one run.

@@ -63,10 +63,10 @@ fn peers(expected: &Expected, region: &Region<'_>, health: &NodeHealth) -> Vec<D
 
     for peer in &health.peers {
         if expected.regions.iter().all(|other| other.name != peer.region) {
+            let peer = &peer.region;
             differences.push(Difference::manual(format!(
-                "{name} is paired with {}, which is not in the topology. Add it, or dismiss and unpair it if it is \
-                 gone for good.",
-                peer.region
+                "{name} is paired with {peer}, which is not in the topology. Add it, or remove it permanently with \
+                 `kmsctl setup apply --retire {peer}`."
             )));
         }
     }
