@@ -18,6 +18,7 @@ use kms_platform::errors::OperationError;
 use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse, HttpHeader};
 use kms_replication::ForwardedRequestHandler;
 use kms_service::call::REQUEST_ID_HEADER;
+use kms_service::stand_in::BLOCK_ADVICE;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -35,10 +36,6 @@ const PLAINTEXTS_IN_FLIGHT_MAX: usize = 64;
 
 /// The headers of a peer region's response that are passed on to the client.
 const HEADERS_PASSED: [&str; 3] = ["content-type", "x-amzn-requestid", CAUSE];
-
-/// Names the revocation that needs no other region.
-pub(crate) const BLOCK_ADVICE: &str =
-    "have an operator run `kmsctl blocks add IDENTITY --all-regions --reason TEXT`";
 
 /// Forwards requests to paired regions.
 pub struct RegionForwarder {

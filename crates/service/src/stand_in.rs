@@ -3,6 +3,10 @@
 //! Such a call is authorized as a direct call on this region's copy of the key, and the addressed region's
 //! blocks apply too. These rules only translate ARNs, reject further keys and replace errors.
 
+mod route;
+
+pub use route::{BLOCK_ADVICE, Route, manages_linked_key, with_alternatives};
+
 use crate::{Call, Service};
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::model::key::Key;

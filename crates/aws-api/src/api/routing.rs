@@ -1,19 +1,19 @@
 //! Chooses the region that runs a request which is signed for a peer, or which changes a linked key.
 //!
-//! `docs/guides/one-endpoint.md` has the table of what a stand-in serves and forwards.
+//! [`Route`] says what a stand-in serves in every protocol. This module adds the forwarding of signed requests.
 
 use super::{AuthenticatedRequest, AwsApi, Outcome};
-use crate::forwarding::{BLOCK_ADVICE, PeerRegion, RegionForwarder, has_plaintext};
+use crate::forwarding::{PeerRegion, RegionForwarder, has_plaintext};
 use crate::refusal::Refusal;
 use crate::request;
 use crate::sigv4::{AuthHeaders, AwsService, Signed};
 use bytes::Bytes;
-use kms_authz::{is_blocked, stand_in_serves};
+use kms_authz::is_blocked;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, Operation};
 use kms_platform::errors::OperationError;
 use kms_service::CallAction;
-use kms_service::stand_in::Routing;
+use kms_service::stand_in::{Route, Routing, manages_linked_key, with_alternatives};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,34 +22,8 @@ use tokio::time::Instant;
 /// How long a stand-in waits for the addressed region, before it serves a read or issues a session itself.
 const READ_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The same for DisableKey, which the addressed region must commit.
-const DISABLE_WAIT_MAX: Duration = Duration::from_millis(2_500);
-
-/// Whether the operation reads or changes only what the copies of a linked key share.
-const fn manages_linked_key(operation: Operation) -> bool {
-    matches!(
-        operation,
-        Operation::DisableKey
-            | Operation::EnableKey
-            | Operation::CancelKeyDeletion
-            | Operation::UpdateKeyDescription
-            | Operation::GetKeyPolicy
-            | Operation::ListKeyPolicies
-            | Operation::PutKeyPolicy
-            | Operation::ListResourceTags
-            | Operation::TagResource
-            | Operation::UntagResource
-            | Operation::ListAliases
-            | Operation::CreateAlias
-            | Operation::UpdateAlias
-            | Operation::DeleteAlias
-            | Operation::GetKeyRotationStatus
-            | Operation::ListKeyRotations
-            | Operation::EnableKeyRotation
-            | Operation::DisableKeyRotation
-            | Operation::RotateKeyOnDemand
-    )
-}
+/// The same for a revocation, which the addressed region must commit.
+const REVOCATION_WAIT_MAX: Duration = Duration::from_millis(2_500);
 
 impl AwsApi {
     /// Whether a KMS request for this region may have to run at a linked key's primary in a stand-in partner.
@@ -93,7 +67,8 @@ impl Router<'_> {
             return self.stand_in(auth, incoming, region).await;
         }
         let operation = request::operation(&self.signed.parts.headers)?;
-        if is_partner && stand_in_serves(operation) {
+        let route = self.api.service.route(&incoming.context, operation);
+        if route == Route::Use {
             return self.stand_in(auth, incoming, region).await;
         }
         if !is_partner && (self.forwarder.is_none() || has_plaintext(&self.signed.parts.headers)) {
@@ -103,10 +78,10 @@ impl Router<'_> {
             )));
         }
 
-        // A lost region may still respond, but its state is out of date.
-        let is_lost = is_partner && self.api.authenticator.node().view().state.is_lost(region);
-        if !is_lost && let Some(forwarder) = self.forwarder {
-            if !is_partner || operation != Operation::DisableKey {
+        if route != Route::Manage
+            && let Some(forwarder) = self.forwarder
+        {
+            if route == Route::Forward {
                 let response = forwarder
                     .forward(addressed, &self.signed, self.origin, operation.is_change())
                     .await;
@@ -114,7 +89,7 @@ impl Router<'_> {
                     with_alternatives(error, is_partner && operation.is_change())
                 })?));
             }
-            if let Some(outcome) = self.try_addressed(DISABLE_WAIT_MAX).await {
+            if let Some(outcome) = self.try_addressed(REVOCATION_WAIT_MAX).await {
                 return Ok(outcome);
             }
         }
@@ -130,35 +105,17 @@ impl Router<'_> {
         region: &RegionName,
         operation: Operation,
     ) -> Result<Outcome, Refusal> {
-        let unserved = || {
-            let text = format!(
-                "{} is standing in for {region} and cannot serve this request: it manages only existing protected and linked keys, \
-                 for callers that their policies allow",
-                self.api.service.region
-            );
-            with_alternatives(OperationError::Timeout(text), operation.is_change()).into()
-        };
-
-        if !manages_linked_key(operation) {
-            return Err(unserved());
-        }
+        let service = &self.api.service;
+        service.check_manages(&incoming.context, operation)?;
 
         if self.forwarder.is_some() {
             self.record_standing_in(region);
         }
         self.manage(auth, incoming)
             .await
-            .map_err(|refusal| match &refusal {
-                // The addressed region has other keys and aliases, and tools would create those that seem to be missing.
-                Refusal::Operation(error)
-                    if matches!(
-                        error.exception(),
-                        "NotFoundException" | "AccessDeniedException" | "AlreadyExistsException"
-                    ) =>
-                {
-                    unserved()
-                }
-                _ => refusal,
+            .map_err(|refusal| match refusal {
+                Refusal::Operation(error) => service.management_error(region, operation, error).into(),
+                other => other,
             })
     }
 
@@ -262,15 +219,5 @@ impl Router<'_> {
             routing.record_error(error);
         }
         (result, routing)
-    }
-}
-
-/// Adds the revocations that work during an outage to the error of a change that an unavailable region must make.
-fn with_alternatives(error: OperationError, may_revoke: bool) -> OperationError {
-    match error {
-        OperationError::Timeout(text) if may_revoke => OperationError::Timeout(format!(
-            "{text}. To revoke access during an outage, call DisableKey for a protected or linked key, or {BLOCK_ADVICE}"
-        )),
-        other => other,
     }
 }
