@@ -58,7 +58,7 @@ pub(crate) fn pending_identities(state: &State, peer: &RegionName) -> Vec<Identi
                 id: id.bare_id(),
                 revision: revision_of(state, id)?,
             }),
-            RecordId::Key(_) => None,
+            RecordId::Key(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
         })
         .take(PENDING_IDENTITIES_MAX)
         .collect()

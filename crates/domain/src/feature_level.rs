@@ -247,3 +247,6 @@ pub const KEY_RECOVERY_LEVEL: u32 = 14;
 
 /// A resolution can retire a member or a former member, which then stays lost although it responds.
 pub const RETIREMENT_LEVEL: u32 = 14;
+
+/// The grants of a protected key replicate to all its copies.
+pub const SHARED_GRANTS_LEVEL: u32 = 14;

@@ -5,6 +5,7 @@
 //! functions route each message to [`crate::multi_region`] or to [`crate::recovery`].
 
 mod any_shipment;
+pub(crate) mod grants;
 pub(crate) mod identities;
 mod receive_key;
 mod ship_key;

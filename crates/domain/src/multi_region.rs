@@ -7,6 +7,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod edits;
+pub(crate) mod grants;
 pub(crate) mod identities;
 pub(crate) mod keys;
 pub(crate) mod merging;

@@ -11,6 +11,7 @@ pub(crate) mod entry;
 pub(crate) mod failover;
 pub(crate) mod fence;
 pub(crate) mod homes;
+pub(crate) mod late_grants;
 pub(crate) mod lost_materials;
 pub(crate) mod lost_revocations;
 pub(crate) mod missed_handover;

@@ -26,6 +26,7 @@ mod proxy_stores;
 mod resolve;
 mod retirement;
 mod revoked_replicas;
+mod shared_grants;
 mod status;
 mod witnesses;
 
@@ -136,6 +137,7 @@ macro_rules! state {
                     derived: self.derived,
                 };
                 state.count_all_copies();
+                state.index_all_regional_grants();
                 Some(state)
             }
         }
@@ -253,6 +255,9 @@ impl State {
 
         for name in &affected {
             self.count_copies(name, 1);
+        }
+        if let RowKey::Key(name) | RowKey::Grant(name, _) = key {
+            self.index_regional_grants(name);
         }
     }
 }

@@ -4,8 +4,8 @@ use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, ADOPTION_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL,
     KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL,
     PEER_ALIASES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
-    REVOCATION_LISTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL,
-    WITNESS_LEVEL,
+    REVOCATION_LISTS_LEVEL, SHARED_GRANTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
+    TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
 };
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
@@ -119,6 +119,10 @@ fn level_of_row(row: &Row) -> u32 {
         Row::Key(key) if key.reported_kmip_state().is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::Region(row) if row.dismissed_by.is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::LostRevocation(_) => KEPT_REVOCATIONS_LEVEL,
+        Row::EndedGrants(_) | Row::PausedGrants(_) => SHARED_GRANTS_LEVEL,
+        Row::Key(key) if key.link().is_some_and(|link| link.last_grant.is_some()) => SHARED_GRANTS_LEVEL,
+        Row::Aside(row) if row.has_late_grants => SHARED_GRANTS_LEVEL,
+        Row::Outbox(row) if row.record.key_of_grants().is_some() => SHARED_GRANTS_LEVEL,
         Row::Key(key) if key.is_disabled_kmip_object() => KEPT_REVOCATIONS_LEVEL,
         Row::ProtectedAccount(_) => PROTECTION_LEVEL,
         Row::Key(key) if key.owner().is_some() => PROTECTION_LEVEL,

@@ -29,12 +29,22 @@ impl<M: CarriedMaterial> Wire for AnyShipment<M> {
         match self {
             Self::Key(shipment) => shipment.to_message(),
             Self::Identity(shipment) => shipment.to_message(),
+            Self::Grant(shipment) => pb::Shipment {
+                body: Some(Body::Grant(shipment.to_message())),
+                ..pb::Shipment::default()
+            },
         }
     }
 
     fn from_message(message: pb::Shipment, name: &'static str) -> Result<Self, DecodeError> {
+        let has_other_fields =
+            !(message.from.is_empty() && message.from_incarnation.is_empty() && message.to.is_empty())
+                || message.key.is_some()
+                || message.lost_home.is_some();
         Ok(match message.body {
+            Some(Body::Grant(_)) if has_other_fields => return Err(DecodeError::NotCanonical),
             Some(Body::Identity(_)) => Self::Identity(Wire::from_message(message, name)?),
+            Some(Body::Grant(shipment)) => Self::Grant(Wire::from_message(shipment, name)?),
             _ => Self::Key(Wire::from_message(message, name)?),
         })
     }
@@ -163,10 +173,20 @@ impl Wire for AnyReceipt {
         match self {
             Self::Key(receipt) => receipt.to_message(),
             Self::Identity(receipt) => receipt.to_message(),
+            Self::Grant(receipt) => pb::Receipt {
+                grant: Some(receipt.to_message()),
+                ..pb::Receipt::default()
+            },
         }
     }
 
-    fn from_message(message: pb::Receipt, name: &'static str) -> Result<Self, DecodeError> {
+    fn from_message(mut message: pb::Receipt, name: &'static str) -> Result<Self, DecodeError> {
+        if let Some(receipt) = message.grant.take() {
+            if message != pb::Receipt::default() {
+                return Err(DecodeError::NotCanonical);
+            }
+            return Ok(Self::Grant(Wire::from_message(receipt, name)?));
+        }
         Ok(match message.identity {
             Some(_) => Self::Identity(Wire::from_message(message, name)?),
             None => Self::Key(Wire::from_message(message, name)?),
@@ -196,6 +216,7 @@ impl Wire for IdentityReceipt {
             || message.stamp.is_some()
             || message.outcome.is_some()
             || message.returned.is_some()
+            || message.grant.is_some()
             || message.complete
             || !message.materials_held.is_empty();
         let identity = match message.identity {
@@ -236,10 +257,13 @@ impl Wire for IdentityOutcome {
     }
 }
 
-/// Encodes the subject of an outbox entry as its two message fields, of which exactly one is set.
+/// Encodes the subject of an outbox entry as its two message fields, of which exactly one is set. For grants, that
+/// is their key.
 pub(super) fn record_to_messages(record: &RecordId) -> (Option<pb::KeyName>, Option<pb::IdentityId>) {
     match record {
-        RecordId::Key(key) => (Some(key.to_message()), None),
+        RecordId::Key(key) | RecordId::EndedGrants(key, _) | RecordId::Grant(key, _) => {
+            (Some(key.to_message()), None)
+        }
         RecordId::Identity(id) => (None, Some(id.to_message())),
     }
 }

@@ -14,6 +14,7 @@
 mod commands;
 mod council;
 mod error;
+mod grant_records;
 mod identity_records;
 mod key_hierarchy;
 mod key_stores;

@@ -24,13 +24,13 @@ messages! {
         primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip, is_adopted,
         history,
     } renamed { takeovers => taken };
-    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner };
+    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant };
     SharedDisable => SharedDisable { region, at };
     Linked => Linked { policy, tags, aliases, enabled, disables, protected };
     Takeover => Taken { stamp, rotation, on_demand_count };
     RotationSetting => RotationSetting { automatic, period_days };
     RolledBackChanges => AsideRow {
-        key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings,
+        key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings, has_late_grants,
     };
     SharedImport => SharedImport { pending, materials };
     ReplicaCreation => ReplicaCreation { principal, description, policy, tags, disabled };
@@ -145,7 +145,7 @@ impl<M: CarriedMaterial> Wire for Shipment<M> {
             },
             Body::Claim(claim) => ShipmentBody::Claim(Box::new(Wire::from_message(claim, name)?)),
             Body::Abandoned(notice) => ShipmentBody::Abandoned(Box::new(Wire::from_message(notice, name)?)),
-            Body::Identity(_) => return Err(DecodeError::Missing("record of a key")),
+            Body::Identity(_) | Body::Grant(_) => return Err(DecodeError::Missing("record of a key")),
         };
         Ok(Self {
             from: Field::from_field(message.from, "region")?,
@@ -231,12 +231,13 @@ impl Wire for Receipt {
             outcome: self.outcome.to_field(),
             complete: self.complete,
             identity: None,
+            grant: None,
             returned: self.returned.to_field(),
         }
     }
 
     fn from_message(message: pb::Receipt, name: &'static str) -> Result<Self, DecodeError> {
-        if message.identity.is_some() {
+        if message.identity.is_some() || message.grant.is_some() {
             return Err(DecodeError::Missing("key of a receipt"));
         }
         Ok(Self {

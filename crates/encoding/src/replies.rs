@@ -41,6 +41,7 @@ impl Wire for Reply {
             }
             Self::KeyStoreCreated { id } => Variant::KeyStoreCreated(id.to_message()),
             Self::GrantCreated { id } => Variant::GrantCreated(id.to_message()),
+            Self::GrantAccepted(outcome) => Variant::GrantAccepted(outcome.to_message()),
             Self::AccessKeyCreated { id } => Variant::AccessKeyCreated(id.to_string()),
             Self::IdentityAccepted(outcome) => Variant::IdentityAccepted(outcome.to_message()),
             Self::Council(answer) => Variant::Council(answer.to_message()),
@@ -74,6 +75,7 @@ impl Wire for Reply {
             Variant::GrantCreated(id) => Self::GrantCreated {
                 id: Wire::from_message(id, "grant")?,
             },
+            Variant::GrantAccepted(outcome) => Self::GrantAccepted(Wire::from_message(outcome, name)?),
             Variant::AccessKeyCreated(id) => Self::AccessKeyCreated {
                 id: Field::from_field(id, name)?,
             },

@@ -106,12 +106,23 @@ impl Part for KeyName {
     }
 }
 
-/// A key name begins with a digit of its account id, and an identity with a letter, so keys sort first.
+/// A key name begins with a digit of its account id, an identity with a letter up to `r`, and grants with later
+/// letters. The bytes therefore sort like the records.
 impl Part for RecordId {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Key(name) => name.push_to(bytes),
             Self::Identity(id) => id.push_to(bytes),
+            Self::EndedGrants(key, first) => {
+                bytes.push(b's');
+                key.push_to(bytes);
+                first.push_to(bytes);
+            }
+            Self::Grant(key, id) => {
+                bytes.push(b't');
+                key.push_to(bytes);
+                id.push_to(bytes);
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ use kms_domain::model::key::{
     Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
 };
 use kms_domain::model::last_use::LastUse;
+use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::multi_region::{Handover, MultiRegion, Replica, Tombstone};
 use kms_domain::model::peer_aliases::PeerAlias;
 use kms_domain::model::peer_blocks::PeerBlock;
@@ -293,19 +294,35 @@ impl Wire for OutboxRow {
 
     fn to_message(&self) -> pb::OutboxRow {
         let (key, identity) = record_to_messages(&self.record);
+        let (grant, ended_grants) = match self.record {
+            RecordId::Grant(_, id) => (Some(id.to_message()), None),
+            RecordId::EndedGrants(_, first) => (None, Some(first.to_message())),
+            RecordId::Key(_) | RecordId::Identity(_) => (None, None),
+        };
         pb::OutboxRow {
             peer: self.peer.to_field(),
             key,
             since: self.since.to_field(),
             refusal: self.refusal.to_field(),
             identity,
+            grant,
+            ended_grants,
         }
     }
 
     fn from_message(message: pb::OutboxRow, name: &'static str) -> Result<Self, DecodeError> {
+        let subject = record_from_messages(message.key, message.identity)?;
+        let record = match (subject, message.grant, message.ended_grants) {
+            (subject, None, None) => subject,
+            (RecordId::Key(key), Some(id), None) => RecordId::Grant(key, Wire::from_message(id, name)?),
+            (RecordId::Key(key), None, Some(first)) => {
+                RecordId::EndedGrants(key, Wire::from_message(first, name)?)
+            }
+            _ => return Err(DecodeError::NotCanonical),
+        };
         Ok(Self {
             peer: Field::from_field(message.peer, name)?,
-            record: record_from_messages(message.key, message.identity)?,
+            record,
             since: Timestamp(message.since),
             refusal: Field::from_field(message.refusal, name)?,
         })

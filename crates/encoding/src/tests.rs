@@ -8,6 +8,7 @@ mod protocol_text;
 mod round_trip;
 mod sample;
 mod sample_commands;
+mod sample_grants;
 mod sample_key_stores;
 mod sample_kmip;
 mod sample_lost_revocations;

@@ -98,7 +98,9 @@ struct Marker(RecordId);
 impl fmt::Display for Marker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            RecordId::Key(name) => write!(f, "{name}"),
+            RecordId::Key(name) | RecordId::EndedGrants(name, _) | RecordId::Grant(name, _) => {
+                write!(f, "{name}")
+            }
             RecordId::Identity(IdentityId::IamResource(id)) => write!(f, "{id}"),
             RecordId::Identity(other) => write!(f, "{other}"),
         }
@@ -154,7 +156,7 @@ impl Resource {
                 managing_region: row.home.clone(),
                 settings: row.settings(),
             }),
-            RecordId::Identity(_) => None,
+            RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
         }
     }
 

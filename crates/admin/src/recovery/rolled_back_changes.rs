@@ -80,6 +80,7 @@ fn describe_changes(state: &State, changes: &RolledBackChanges) -> v1::UndoneCha
         .settings
         .iter()
         .flat_map(|own| own.differences(now.as_deref()))
+        .chain(changes.has_late_grants.then_some("new grants"))
         .collect();
     v1::UndoneChanges {
         policy: match &changes.settings {

@@ -4,7 +4,7 @@ use super::Outcome;
 use super::aliases::{copy_peer_aliases, create_alias, delete_alias, update_alias};
 use super::backup;
 use super::council::{adopt_resolution, ballots};
-use super::grants::{create_grant, end_grant};
+use super::grants::{create_grant, end_grant, replication};
 use super::identities::{
     block_identity, create_access_key, create_account, delete_access_key, delete_account, put_iam_resource,
     put_provider_keys, record_last_uses, set_access_key_status, set_account_status,

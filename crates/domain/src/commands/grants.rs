@@ -2,3 +2,4 @@
 
 pub(super) mod create_grant;
 pub(super) mod end_grant;
+pub(super) mod replication;

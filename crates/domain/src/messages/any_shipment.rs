@@ -1,16 +1,18 @@
-//! Shipments and receipts of any kind, so that the transport need not distinguish keys from identities.
+//! Shipments and receipts of any kind, so that the transport need not distinguish keys, identities and grants.
 
+use super::grants::{grant_receipt, receive_grant, ship_grant};
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
 use crate::feature_level::{
     ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL,
+    SHARED_GRANTS_LEVEL,
 };
 use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
-    AcceptOutcome, HandoverProof, IdentityOutcome, IdentityReceipt, IdentityRecord, IdentityShipment,
-    Receipt, RecordId, Shipment, ShipmentBody,
+    AcceptOutcome, GrantOutcome, GrantReceipt, GrantShipment, HandoverProof, IdentityOutcome,
+    IdentityReceipt, IdentityRecord, IdentityShipment, Receipt, RecordId, Shipment, ShipmentBody,
 };
 use crate::model::rows::PeerRegion;
 use crate::multi_region::keys::epoch_chain::signer_of;
@@ -26,6 +28,8 @@ pub enum AnyShipment<M> {
     Key(Shipment<M>),
     /// A message about an identity.
     Identity(IdentityShipment<M>),
+    /// A message about the grants of a protected key.
+    Grant(GrantShipment),
 }
 
 /// The receiver's decision on a shipment.
@@ -35,6 +39,8 @@ pub enum AnyOutcome {
     Key(AcceptOutcome),
     /// The decision on a shipment about an identity.
     Identity(IdentityOutcome),
+    /// The decision on a shipment about grants.
+    Grant(GrantOutcome),
 }
 
 /// The response to a shipment.
@@ -44,6 +50,8 @@ pub enum AnyReceipt {
     Key(Receipt),
     /// The response to a shipment about an identity.
     Identity(IdentityReceipt),
+    /// The response to a shipment about grants.
+    Grant(GrantReceipt),
 }
 
 impl<M> AnyShipment<M> {
@@ -67,6 +75,7 @@ impl<M> AnyShipment<M> {
                 IdentityRecord::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
                 _ => 0,
             },
+            Self::Grant(_) => SHARED_GRANTS_LEVEL,
         }
     }
 
@@ -136,14 +145,16 @@ impl<M> AnyShipment<M> {
                 }
                 _ => false,
             },
+            Self::Grant(_) => false,
         }
     }
 
-    /// The key or identity that the shipment concerns.
+    /// The record that the shipment concerns.
     pub fn record(&self) -> RecordId {
         match self {
             Self::Key(shipment) => RecordId::Key(shipment.key),
             Self::Identity(shipment) => RecordId::Identity(shipment.record.id()),
+            Self::Grant(shipment) => shipment.record.id(),
         }
     }
 
@@ -163,6 +174,7 @@ impl<M> AnyShipment<M> {
         match self {
             Self::Key(shipment) => &shipment.from,
             Self::Identity(shipment) => &shipment.from,
+            Self::Grant(shipment) => &shipment.from,
         }
     }
 }
@@ -221,6 +233,7 @@ impl AnyReceipt {
         match self {
             Self::Key(receipt) => Command::NoteReceipt(Box::new(receipt)),
             Self::Identity(receipt) => Command::NoteIdentityReceipt(Box::new(receipt)),
+            Self::Grant(receipt) => Command::RecordGrantReceipt(Box::new(receipt)),
         }
     }
 }
@@ -235,6 +248,9 @@ pub fn ship_record<R: Reseal>(
     let shipment = match record {
         RecordId::Key(key) => ship(state, peer, key, reseal)?.map(AnyShipment::Key),
         RecordId::Identity(id) => ship_identity(state, peer, *id, reseal)?.map(AnyShipment::Identity),
+        RecordId::EndedGrants(..) | RecordId::Grant(..) => {
+            ship_grant(state, peer, record).map(AnyShipment::Grant)
+        }
     };
     Ok(shipment.filter(|shipment| state.shares_with(peer) || shipment.is_claim()))
 }
@@ -251,6 +267,7 @@ pub fn receive_record<R: Reseal>(
         return Err(match shipment {
             AnyShipment::Key(_) => AnyOutcome::Key(AcceptOutcome::Refused { reason }),
             AnyShipment::Identity(_) => AnyOutcome::Identity(IdentityOutcome::Refused { reason }),
+            AnyShipment::Grant(_) => AnyOutcome::Grant(GrantOutcome::Refused { reason }),
         });
     }
     match shipment {
@@ -260,6 +277,10 @@ pub fn receive_record<R: Reseal>(
         AnyShipment::Identity(shipment) => receive_identity(state, peer, shipment, reseal)
             .map(|shipment| Command::AcceptIdentity(Box::new(shipment)))
             .map_err(AnyOutcome::Identity),
+        AnyShipment::Grant(shipment) => match receive_grant(state, peer, shipment) {
+            Some(outcome) => Err(AnyOutcome::Grant(outcome)),
+            None => Ok(Command::AcceptGrant(Box::new(shipment.clone()))),
+        },
     }
 }
 
@@ -280,11 +301,12 @@ pub fn any_outcome(reply: Reply) -> Option<AnyOutcome> {
     match reply {
         Reply::RecordAccepted(outcome) => Some(AnyOutcome::Key(outcome)),
         Reply::IdentityAccepted(outcome) => Some(AnyOutcome::Identity(outcome)),
+        Reply::GrantAccepted(outcome) => Some(AnyOutcome::Grant(outcome)),
         _ => None,
     }
 }
 
-/// Builds the receipt for `shipment`. `None` if `outcome` is for the other kind of shipment. See [`receipt`]
+/// Builds the receipt for `shipment`. `None` if `outcome` is for another kind of shipment. See [`receipt`]
 /// for which `state` to pass.
 pub fn any_receipt<M>(state: &State, shipment: &AnyShipment<M>, outcome: AnyOutcome) -> Option<AnyReceipt> {
     match (shipment, outcome) {
@@ -293,6 +315,9 @@ pub fn any_receipt<M>(state: &State, shipment: &AnyShipment<M>, outcome: AnyOutc
         }
         (AnyShipment::Identity(shipment), AnyOutcome::Identity(outcome)) => {
             identity_receipt(state, shipment, outcome).map(AnyReceipt::Identity)
+        }
+        (AnyShipment::Grant(shipment), AnyOutcome::Grant(outcome)) => {
+            grant_receipt(state, shipment, outcome).map(AnyReceipt::Grant)
         }
         _ => None,
     }

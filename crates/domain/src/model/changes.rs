@@ -5,6 +5,7 @@ use super::effect::Effect;
 use super::rows::{Row, RowKey};
 use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName, Material};
+use crate::model::multi_region::RecordId;
 use crate::vocabulary::MaterialId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,6 +83,16 @@ impl Changes {
             _ => None,
         });
         materials.collect()
+    }
+
+    /// Lists the changed grants and ranges of ended grants, and whether each will exist.
+    pub(crate) fn grant_records(&self) -> Vec<(RecordId, bool)> {
+        let records = self.rows.iter().filter_map(|(key, row)| match *key {
+            RowKey::Grant(key, id) => Some((RecordId::Grant(key, id), row.is_some())),
+            RowKey::EndedGrants(key, first) => Some((RecordId::EndedGrants(key, first), row.is_some())),
+            _ => None,
+        });
+        records.collect()
     }
 
     pub(crate) fn into_parts(self) -> (BTreeMap<RowKey, Option<Row>>, Vec<Effect>) {

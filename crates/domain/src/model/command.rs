@@ -6,6 +6,7 @@ pub use super::command_table::CommandAccess;
 use super::council::{BallotId, Motion, Resolution};
 use super::endpoints::PublishedEndpoints;
 use super::grant::Grant;
+pub use super::grant::PauseGrants;
 use super::identity::{Block, Creator, IdentityId};
 use super::key_hierarchy::{HierarchyChange, RewrapSecrets};
 pub use super::key_store::{
@@ -27,7 +28,9 @@ use super::rows::{HpkeKeyRow, ImportParameters, KeyUsageRow, PeerRegion, Wrappin
 pub use crate::model::history::SettleDisputes;
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::key::{KeyName, WrappedMaterial};
-use crate::model::multi_region::{HandoverProof, IdentityReceipt, IdentityShipment, Receipt, Shipment};
+use crate::model::multi_region::{
+    GrantReceipt, GrantShipment, HandoverProof, IdentityReceipt, IdentityShipment, Receipt, Shipment,
+};
 use crate::vocabulary::KeyStoreId;
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{

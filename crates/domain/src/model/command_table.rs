@@ -170,6 +170,12 @@ macro_rules! every_command {
             7 Keeps CreateGrant(Box<Grant>) by create_grant::handle();
             /// RetireGrant and RevokeGrant.
             7 Removes EndGrant(EndGrant) { key, id } by end_grant::handle();
+            /// Applies a shipment about the grants of a protected key.
+            14 Edits AcceptGrant(Box<GrantShipment>) by replication::accept();
+            /// Records a peer's receipt for such a shipment.
+            14 Assists RecordGrantReceipt(Box<GrantReceipt>) by replication::record_receipt();
+            /// Stops or resumes the replication of grants to a peer, depending on its feature level.
+            14 Assists PauseGrants(PauseGrants) { peer, pauses } by replication::pause();
             /// Permanently removes replicas that will never return.
             7 Removes AbandonReplicas(AbandonReplicas) { region, keys } by abandon_replicas::handle(proposal);
             /// Stores the signing keys that a node fetched from an OIDC provider.

@@ -1,8 +1,10 @@
-//! Grants, which allow a principal to use a key in addition to what the key policy allows. Like key policies,
-//! they are regional.
+//! Grants, which allow a principal to use a key in addition to what the key policy allows. Those of a protected
+//! key follow it to its partners, and all others are regional.
 
 use crate::model::key::KeyName;
-use crate::vocabulary::{AccountId, EncryptionContext, GrantId, GrantOperation, IamId, Timestamp};
+use crate::vocabulary::{
+    AccountId, EncryptionContext, GrantId, GrantOperation, IamId, RegionName, Timestamp,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A grant on a key.
@@ -10,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Grant {
     /// The key on which the grant allows operations.
     pub key: KeyName,
-    /// The random grant id.
+    /// The grant id. It is random, except that the grants of a protected key count up from a random id.
     pub id: GrantId,
     /// An optional name, which makes CreateGrant idempotent. Empty if there is none.
     pub name: String,
@@ -26,6 +28,34 @@ pub struct Grant {
     pub operations: BTreeSet<GrantOperation>,
     /// The encryption context that requests must have.
     pub constraint: Option<GrantConstraint>,
+}
+
+/// The tombstone of a protected key's revoked or retired grants with consecutive ids. The ranges of one key
+/// neither overlap nor touch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EndedGrants {
+    /// The key that the grants were on.
+    pub key: KeyName,
+    /// The lowest id in the range.
+    pub first: GrantId,
+    /// The highest id in the range.
+    pub last: GrantId,
+}
+
+/// A peer for which no grants are queued, because its feature level is too low.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PausedGrants {
+    /// The peer's name.
+    pub peer: RegionName,
+}
+
+/// Stops or resumes the replication of grants to a peer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PauseGrants {
+    /// The peer's name.
+    pub peer: RegionName,
+    /// Whether the peer's feature level is too low for grants.
+    pub pauses: bool,
 }
 
 /// A grantee or retiring principal: a user, role, session, account or service.
@@ -46,6 +76,34 @@ pub struct GrantConstraint {
     pub is_subset: bool,
     /// The required pairs.
     pub context: BTreeMap<String, String>,
+}
+
+/// The number of leading bytes that the ids of one series have in common. The others are a counter.
+const SERIES_BYTES: usize = 16;
+
+impl GrantId {
+    /// The following id of the same series, or `None` if this is its last.
+    pub(crate) fn next(mut self) -> Option<Self> {
+        let counter = self.0.last_chunk_mut()?;
+        *counter = u128::from_be_bytes(*counter).checked_add(1)?.to_be_bytes();
+        Some(self)
+    }
+}
+
+impl EndedGrants {
+    /// The range of a single grant.
+    pub(crate) const fn only(key: KeyName, id: GrantId) -> Self {
+        Self {
+            key,
+            first: id,
+            last: id,
+        }
+    }
+
+    /// Whether the range is in order and within one series, so that it cannot cover the ids of a new series.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.first <= self.last && self.first.0[..SERIES_BYTES] == self.last.0[..SERIES_BYTES]
+    }
 }
 
 impl GrantPrincipal {

@@ -10,7 +10,9 @@
 //! The text that is parsed from gRPC errors is in `kms_proto::protocol_text`, because `kmsctl` cannot depend
 //! on this crate. `crates/encoding/tests/golden/protocol_text.txt` lists and pins the text of both modules.
 
-use crate::model::multi_region::{AcceptOutcome, IdentityOutcome, IdentityReceipt, Receipt};
+use crate::model::multi_region::{
+    AcceptOutcome, GrantOutcome, GrantReceipt, IdentityOutcome, IdentityReceipt, Receipt,
+};
 use crate::vocabulary::RegionName;
 use std::fmt;
 
@@ -50,6 +52,14 @@ impl StoredReason {
         match &receipt.outcome {
             IdentityOutcome::Refused { reason } => Self(bounded_reason(reason)),
             _ => Self(String::new()),
+        }
+    }
+
+    /// The reason that a peer gave in a receipt for grants, or else that it has another copy of their key.
+    pub fn from_grant_receipt(receipt: &GrantReceipt) -> Self {
+        match &receipt.outcome {
+            GrantOutcome::Refused { reason } => Self(bounded_reason(reason)),
+            GrantOutcome::Adopted { .. } => RetryReason::ReplicaNotCurrent.into(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The reply to a successful command.
 
 use super::council::BallotResponse;
-use crate::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordStamp};
+use crate::model::multi_region::{AcceptOutcome, GrantOutcome, IdentityOutcome, RecordStamp};
 use crate::vocabulary::{AccessKeyId, GrantId, KeyId, KeyStoreId, MaterialId, Timestamp};
 
 /// The results that only apply can determine. The server reads the rest of a response from the state.
@@ -39,6 +39,8 @@ pub enum Reply {
         /// The new grant, or the identical one that already existed.
         id: GrantId,
     },
+    /// What this region did with a shipment about grants.
+    GrantAccepted(GrantOutcome),
     /// The result of CreateCustomKeyStore.
     KeyStoreCreated {
         /// The new key store.

@@ -84,6 +84,10 @@ macro_rules! every_row_kind {
             214 Adoption(key: KeyName) $crate::model::adoption::Adoption in adoptions wraps [];
             /// A revocation that a restore has undone.
             230 LostRevocation(id: u64) $crate::model::lost_revocations::LostRevocation in lost_revocations wraps [];
+            /// Revoked or retired grants of a protected key.
+            232 EndedGrants(key: KeyName, first: GrantId) $crate::model::grant::EndedGrants in ended_grants wraps [];
+            /// A peer whose feature level is too low for grants.
+            233 PausedGrants(peer: RegionName) $crate::model::grant::PausedGrants in paused_grants wraps [];
         }
     };
 }

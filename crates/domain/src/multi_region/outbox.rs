@@ -1,5 +1,6 @@
 //! The outbox: the records that each peer has yet to acknowledge, and the back-off after a refusal.
 
+use super::grants::queue::waits_for_key;
 use crate::model::identity::IdentityId;
 use crate::model::multi_region::RecordId;
 use crate::model::protocol_text::StoredReason;
@@ -63,9 +64,9 @@ pub(crate) fn push_back(
 
 /// The records to ship to `peer` at the log time `now`.
 ///
-/// First come the outbox rows whose back-off has ended: keys before identities, each in order of id. An
-/// access key waits until the peer has acknowledged its account. Then come the deleted replicas that must be
-/// reported to this peer.
+/// First come the outbox rows whose back-off has ended, in the order of [`RecordId`]. An access key waits
+/// until the peer has acknowledged its account, and a grant waits for its key. Then come the deleted replicas
+/// that must be reported to this peer.
 pub fn due<'a>(
     state: &'a State,
     peer: &'a RegionName,
@@ -74,7 +75,7 @@ pub fn due<'a>(
     let dirty = state
         .outbox_of(peer, None)
         .filter(move |row| row.refusal.as_ref().is_none_or(|r| r.retry_after <= now))
-        .filter(move |row| !waits_for_account(state, peer, &row.record))
+        .filter(move |row| !waits_for_other_record(state, row))
         .map(|row| row.record);
     let ended = state
         .unreported_tombstones()
@@ -83,7 +84,12 @@ pub fn due<'a>(
     dirty.chain(ended)
 }
 
-pub(crate) fn waits_for_account(state: &State, peer: &RegionName, record: &RecordId) -> bool {
+/// Whether the peer must acknowledge another record first.
+pub(crate) fn waits_for_other_record(state: &State, row: &OutboxRow) -> bool {
+    waits_for_account(state, &row.peer, &row.record) || waits_for_key(state, row)
+}
+
+fn waits_for_account(state: &State, peer: &RegionName, record: &RecordId) -> bool {
     let RecordId::Identity(IdentityId::AccessKey(id)) = record else {
         return false;
     };

@@ -7,7 +7,7 @@ use crate::model::home_row::HasHome;
 use crate::model::key::Key;
 use crate::model::multi_region::RecordId;
 use crate::model::rows::OutboxRow;
-use crate::multi_region::outbox::waits_for_account;
+use crate::multi_region::outbox::waits_for_other_record;
 use crate::state::RegionStatus;
 use crate::vocabulary::RegionName;
 use std::fmt;
@@ -152,7 +152,7 @@ impl State {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
             let is_its_key = || matches!(&row.record, RecordId::Key(name) if self.key(name).is_some_and(|key| key.owner() == Some(peer) && self.has_role(key)));
-            (refused < REFUSALS_AWAITED_MAX || is_its_key()) && !waits_for_account(self, peer, &row.record)
+            (refused < REFUSALS_AWAITED_MAX || is_its_key()) && !waits_for_other_record(self, row)
         };
         let unclaimed = self.orphans().filter(|key| {
             key.owner() == Some(peer)

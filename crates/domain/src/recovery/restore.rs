@@ -71,7 +71,7 @@ impl State {
                 let copy = self.key(name).and_then(|key| key.multi_region.as_deref());
                 copy.is_some_and(|copy| copy.failover.is_some())
             }
-            RecordId::Identity(_) => false,
+            RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => false,
         };
 
         // The state is changed in place, because a second copy would double the memory of a restore.
@@ -171,6 +171,10 @@ fn restored_key(key: &Key, time: Timestamp) -> Key {
     if let Some(copy) = &mut key.multi_region {
         copy.unconfirmed = true;
         copy.failover = None;
+    }
+    // The former incarnation may have used the following ids.
+    if let Some(link) = key.link_mut() {
+        link.last_grant = None;
     }
     key
 }

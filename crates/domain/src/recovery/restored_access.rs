@@ -142,6 +142,8 @@ impl Candidates<'_> {
             | Row::KmipRegion(_)
             | Row::RevocationList(_)
             | Row::Adoption(_)
+            | Row::EndedGrants(_)
+            | Row::PausedGrants(_)
             | Row::LostRevocation(_) => {}
         }
     }

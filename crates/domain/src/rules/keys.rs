@@ -4,6 +4,7 @@ use crate::key_states::check_state;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::key::{DeletionDeadline, Key, KeyName};
 use crate::model::key_store::DeletedHsmKey;
+use crate::model::multi_region::RecordId;
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::Timestamp;
 use crate::{Changes, Effect, KeyState, KmsError, Operation, State};
@@ -84,6 +85,7 @@ pub(crate) fn remove_key(state: &State, changes: &mut Changes, key: &Key, log_ti
     for grant in state.grants_on(name) {
         changes.remove(RowKey::Grant(name, grant.id));
     }
+    remove_ended_grants(state, changes, key);
     changes.remove(RowKey::KeyUsage(name));
 
     if let Some((store, material_id)) = state.key_store_of(key).zip(key.current_material)
@@ -109,4 +111,25 @@ pub(crate) fn remove_key(state: &State, changes: &mut Changes, key: &Key, log_ti
         key: name,
         material: None,
     });
+}
+
+/// Removes the ranges of a key's ended grants, except those that a peer lacks. A failover may bring the key back
+/// from that peer, and its grants must then stay ended.
+fn remove_ended_grants(state: &State, changes: &mut Changes, key: &Key) {
+    let name = key.name;
+    // A copy that is being released receives no grants, but can still take the key over.
+    let has_released_copy = key.multi_region.iter().any(|copy| !copy.abandoned.is_empty());
+
+    for range in state.ended_grants(name) {
+        let record = RecordId::EndedGrants(name, range.first);
+        let mut is_acknowledged = !has_released_copy;
+        for peer in state.peers() {
+            is_acknowledged &= state.outbox_row(&peer.name, &record).is_none();
+            changes.remove(RowKey::Outbox(peer.name.clone(), record));
+        }
+
+        if is_acknowledged {
+            changes.remove(RowKey::EndedGrants(name, range.first));
+        }
+    }
 }

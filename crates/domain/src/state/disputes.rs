@@ -52,7 +52,7 @@ impl State {
             RecordId::Identity(IdentityId::IamResource(id)) => {
                 self.iam_resource(&id).map(|row| row.disputes())
             }
-            RecordId::Identity(_) => None,
+            RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
         };
         disputes.unwrap_or_default()
     }

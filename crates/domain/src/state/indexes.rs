@@ -73,6 +73,8 @@ pub(crate) struct Indexes {
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
     pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,
+    /// The keys that have grants and are not protected.
+    pub(crate) keys_with_regional_grants: OrdSet<KeyName>,
     pub(crate) secrets_per_wrapping_key: OrdMap<crate::vocabulary::WrappingKeyId, u64>,
     /// Keys by their custom key store and external key id.
     pub(crate) keys_by_store: OrdSet<(KeyStoreId, Option<String>, KeyName)>,

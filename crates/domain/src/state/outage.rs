@@ -194,7 +194,10 @@ impl State {
             .sum()
     }
 
-    fn without_own<'a>(&'a self, regions: &'a [RegionName]) -> impl Iterator<Item = &'a RegionName> {
+    pub(super) fn without_own<'a>(
+        &'a self,
+        regions: &'a [RegionName],
+    ) -> impl Iterator<Item = &'a RegionName> {
         let own = self.region().map(|region| &region.name);
         regions.iter().filter(move |region| Some(*region) != own)
     }

@@ -27,7 +27,7 @@ pub enum Gap {
     Imported,
     /// Nor does the material in a custom key store.
     KeyStore,
-    /// Grants are regional.
+    /// The key has regional grants, or a partner has not confirmed a change to the grants of a protected key.
     Grants,
     /// Only the owner can offer an ordinary key in a proxy store.
     ProxyStore,
@@ -252,12 +252,7 @@ impl State {
         gap.into_iter()
             .chain(self.lacks_alias(key, partners).then_some(Gap::Alias))
             .chain(is_offered.then_some(Gap::ProxyStore))
-            .chain(
-                self.derived
-                    .grants_per_key
-                    .contains_key(&key.name)
-                    .then_some(Gap::Grants),
-            )
+            .chain(self.has_uncopied_grants(key, partners).then_some(Gap::Grants))
     }
 
     /// Counts the keys that this region's callers can use, by the gap in their copies. A gap may repeat.
@@ -271,7 +266,7 @@ impl State {
 
     /// Counts the keys with each of [`State::gaps_of`].
     pub fn gaps(&self, partners: &[RegionName]) -> BTreeMap<Gap, u64> {
-        let mut counts = BTreeMap::from([(Gap::Grants, self.derived.grants_per_key.len() as u64)]);
+        let mut counts = BTreeMap::from([(Gap::Grants, self.keys_with_uncopied_grants(partners))]);
         counts.insert(Gap::Alias, self.keys_lacking_alias(partners));
         let offered = self
             .proxy_stores()

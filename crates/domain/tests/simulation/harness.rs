@@ -4,6 +4,7 @@ pub(crate) mod adversary;
 pub(crate) mod convergence;
 pub(crate) mod event_counts;
 pub(crate) mod faults;
+mod grants;
 pub(crate) mod identities;
 pub(crate) mod imports;
 pub(crate) mod invariants;

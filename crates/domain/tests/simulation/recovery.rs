@@ -2,6 +2,7 @@
 
 pub(crate) mod abandoned_replicas;
 pub(crate) mod failover;
+mod grants;
 pub(crate) mod kmip_objects;
 mod kmip_searches;
 pub(crate) mod lost_primary;

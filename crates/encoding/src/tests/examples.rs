@@ -38,6 +38,7 @@ use kms_domain::vocabulary::{
 use kms_domain::{Command, Guard, Proposal, Reply, RequestKey, Row};
 
 mod council;
+mod grants;
 mod iam;
 mod identities;
 mod imports;
@@ -382,6 +383,7 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     };
     commands.push(("adopt-backup-store", Command::AdoptBackupStore(adoption)));
     commands.extend(kmip::commands());
+    commands.extend(grants::commands());
     commands.push((
         "copy-peer-aliases",
         Command::CopyPeerAliases(CopyPeerAliases {
@@ -554,6 +556,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         revocation: Revocation::Key(key()),
     };
     rows.push(("lost-revocation", Row::LostRevocation(Arc::new(lost))));
+    rows.extend(grants::rows());
     rows.push(("kmip-region", kmip::region_row()));
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     let waiting = WaitingMaterial {

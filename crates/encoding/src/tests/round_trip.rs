@@ -73,16 +73,17 @@ fn every_error_decodes_to_itself() {
 
 #[test]
 fn every_outcome_of_a_shipment_decodes_to_itself() {
-    // Identity receipts count as one more kind.
+    // Receipts for identities and for grants count as two more kinds.
     let kinds = count_round_tripped_kinds(
         encode_receipt,
         decode_receipt,
         |receipt: &AnyReceipt| match receipt {
             AnyReceipt::Key(receipt) => outcome_kind(&receipt.outcome),
             AnyReceipt::Identity(_) => OUTCOME_KINDS,
+            AnyReceipt::Grant(_) => OUTCOME_KINDS + 1,
         },
     );
-    assert_eq!(kinds, OUTCOME_KINDS + 1);
+    assert_eq!(kinds, OUTCOME_KINDS + 2);
     let as_reply = |outcome: &AcceptOutcome| encode_reply(&Reply::RecordAccepted(outcome.clone()));
     let from_reply = |bytes: &[u8]| match decode_reply(bytes)? {
         Reply::RecordAccepted(outcome) => Ok(outcome),
@@ -131,6 +132,7 @@ fn carries_material<M>(shipment: &AnyShipment<M>) -> bool {
             IdentityRecord::AccessKey(record) => record.secret.is_some(),
             IdentityRecord::Account(_) | IdentityRecord::IamResource(_) => false,
         },
+        AnyShipment::Grant(_) => false,
     }
 }
 
@@ -140,6 +142,7 @@ fn message_with_both_key_and_identity_is_rejected() {
     use crate::wire::Wire;
     use prost::Message;
     let receipts = (0..SAMPLES).map(|seed| Source(seed).draw::<AnyReceipt>());
+    let receipts = receipts.filter(|receipt| !matches!(receipt, AnyReceipt::Grant(_)));
     let (keys, identities): (Vec<_>, Vec<_>) =
         receipts.partition(|receipt| matches!(receipt, AnyReceipt::Key(_)));
     for (key, identity) in keys.iter().zip(&identities) {

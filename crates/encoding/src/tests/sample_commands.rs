@@ -41,7 +41,7 @@ sampled! {
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
     LinkKey { key, links }
-    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner }
+    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant }
     Linked { policy, tags, aliases, enabled, disables, protected }
     CreateKey { name, spec, usage, origin, description, policy, tags, multi_region, material }
     UpdateKeyDescription { key, description }
@@ -149,20 +149,20 @@ impl<M: Sample> Sample for ShipmentBody<M> {
 
 impl<M: Sample> Sample for AnyShipment<M> {
     fn sample(source: &mut Source) -> Self {
-        if source.draw() {
-            Self::Key(source.draw())
-        } else {
-            Self::Identity(source.draw())
+        match source.below(5) {
+            0 | 1 => Self::Key(source.draw()),
+            2 | 3 => Self::Identity(source.draw()),
+            _ => Self::Grant(source.draw()),
         }
     }
 }
 
 impl Sample for AnyReceipt {
     fn sample(source: &mut Source) -> Self {
-        if source.draw() {
-            Self::Key(source.draw())
-        } else {
-            Self::Identity(source.draw())
+        match source.below(5) {
+            0 | 1 => Self::Key(source.draw()),
+            2 | 3 => Self::Identity(source.draw()),
+            _ => Self::Grant(source.draw()),
         }
     }
 }
@@ -199,7 +199,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 106;
+pub(super) const COMMAND_KINDS: usize = 109;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -310,6 +310,9 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::RecordDismissal(_) => 102,
         Command::SettleLostRevocation(_) => 104,
         Command::RecoverKey(_) => 105,
+        Command::AcceptGrant(_) => 106,
+        Command::RecordGrantReceipt(_) => 107,
+        Command::PauseGrants(_) => 108,
     }
 }
 
@@ -422,6 +425,9 @@ impl Sample for Command {
             102 => Self::RecordDismissal(source.draw()),
             104 => Self::SettleLostRevocation(source.draw()),
             105 => Self::RecoverKey(source.draw()),
+            106 => Self::AcceptGrant(source.draw()),
+            107 => Self::RecordGrantReceipt(source.draw()),
+            108 => Self::PauseGrants(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -72,7 +72,7 @@ sampled! {
     FailoverProgress { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }
     Loss { region, resolutions, is_lost, was_restored }
-    RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings }
+    RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings, has_late_grants }
     RotationSetting { automatic, period_days }
     Takeover { stamp, rotation, on_demand_count }
     Replica { incarnation, phase, acknowledged, creation, imports_revision, declined, excluded }
@@ -244,7 +244,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 37;
+pub(super) const ROW_KINDS: usize = 39;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -286,6 +286,8 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::PeerAlias(_) => 34,
         Row::Adoption(_) => 35,
         Row::LostRevocation(_) => 36,
+        Row::EndedGrants(_) => 37,
+        Row::PausedGrants(_) => 38,
     }
 }
 
@@ -328,13 +330,15 @@ impl Sample for Row {
             34 => Self::PeerAlias(Arc::new(source.draw())),
             35 => Self::Adoption(Arc::new(source.draw())),
             36 => Self::LostRevocation(Arc::new(source.draw())),
+            37 => Self::EndedGrants(Arc::new(source.draw())),
+            38 => Self::PausedGrants(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }
 }
 
 /// The number of `Reply` variants.
-pub(super) const REPLY_KINDS: usize = 14;
+pub(super) const REPLY_KINDS: usize = 15;
 
 /// The number of a reply's kind, below [`REPLY_KINDS`].
 pub(super) const fn reply_kind(reply: &Reply) -> usize {
@@ -353,6 +357,7 @@ pub(super) const fn reply_kind(reply: &Reply) -> usize {
         Reply::Council(_) => 11,
         Reply::GrantCreated { .. } => 12,
         Reply::KeyStoreCreated { .. } => 13,
+        Reply::GrantAccepted(_) => 14,
     }
 }
 
@@ -384,6 +389,7 @@ impl Sample for Reply {
             10 => Self::IdentityAccepted(source.draw()),
             11 => Self::Council(source.draw()),
             13 => Self::KeyStoreCreated { id: source.draw() },
+            14 => Self::GrantAccepted(source.draw()),
             _ => Self::GrantCreated { id: source.draw() },
         }
     }

@@ -43,7 +43,7 @@ pub(crate) struct Shipped {
     /// later.
     pub(crate) is_partial: bool,
     /// The incarnation that the receipt must name: the replica's for a key, and the peer region's for an
-    /// identity.
+    /// identity or a grant.
     incarnation: Incarnation,
     materials: Vec<MaterialId>,
 }
@@ -55,6 +55,10 @@ impl Shipped {
         let (version, incarnation, materials) = match shipment {
             AnyShipment::Identity(shipment) => {
                 let version = Version::Revision(shipment.record.revision());
+                (Some(version), peer.incarnation, Vec::new())
+            }
+            AnyShipment::Grant(shipment) => {
+                let version = Version::LastGrant(shipment.record.last());
                 (Some(version), peer.incarnation, Vec::new())
             }
             AnyShipment::Key(shipment) => match &shipment.body {
@@ -102,6 +106,12 @@ impl Shipped {
                         .materials_held
                         .iter()
                         .all(|material| self.materials.contains(material))
+            }
+            AnyReceipt::Grant(receipt) => {
+                receipt.from == peer.name
+                    && receipt.record() == self.record
+                    && self.version == Some(Version::LastGrant(receipt.last))
+                    && receipt.from_incarnation == self.incarnation
             }
             AnyReceipt::Identity(receipt) => {
                 receipt.from == peer.name

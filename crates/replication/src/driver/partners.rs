@@ -10,7 +10,7 @@ use kms_domain::feature_level::{PEER_BLOCKS_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::RegionName;
+use kms_domain::vocabulary::{GrantId, RegionName};
 use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;
 
@@ -136,13 +136,8 @@ impl Handle {
     /// Waits briefly until the reachable partners have a committed change: that of the linked `key`, or else of
     /// identities. The change may be a revocation, so it succeeds without them.
     pub async fn await_partners(&self, key: Option<KeyName>, deadline: Instant) {
-        let region = &self.shared.region;
-        let now = Instant::now();
-        let deadline = now + SHARING_WAIT_MAX.min(deadline.saturating_duration_since(now) / 2);
-        let mut awaited = self.awaited_records(&region.state(), key);
-        while !awaited.is_empty() && Instant::now() < deadline {
-            let next_index = region.applied_index() + 1;
-            let state = region.state();
+        let mut awaited = self.awaited_records(&self.shared.region.state(), key);
+        let is_shared = |state: &State| {
             let is_pending = key
                 .and_then(|key| state.key(&key)?.link())
                 .is_some_and(|link| link.is_disable_pending);
@@ -152,28 +147,50 @@ impl Handle {
                         .outbox_row(partner, record)
                         .is_some_and(|row| row.refusal.is_none())
             });
-            if awaited.is_empty() || region.state_at(next_index, deadline).await.is_err() {
+            awaited.is_empty()
+        };
+        self.await_sharing(is_shared, deadline).await;
+    }
+
+    /// Like [`Handle::await_partners`], for the creation or the end of a grant.
+    pub async fn await_grant(&self, key: KeyName, id: GrantId, deadline: Instant) {
+        let is_shared = |state: &State| {
+            self.reachable_partners(state)
+                .all(|partner| !state.is_grant_on_its_way(partner, key, id))
+        };
+        self.await_sharing(is_shared, deadline).await;
+    }
+
+    async fn await_sharing(&self, mut is_shared: impl FnMut(&State) -> bool, deadline: Instant) {
+        let region = &self.shared.region;
+        let now = Instant::now();
+        let deadline = now + SHARING_WAIT_MAX.min(deadline.saturating_duration_since(now) / 2);
+        while Instant::now() < deadline {
+            let next_index = region.applied_index() + 1;
+            if is_shared(&region.state()) || region.state_at(next_index, deadline).await.is_err() {
                 return;
             }
         }
     }
 
+    fn reachable_partners<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a RegionName> {
+        let peers = state.peers().map(|peer| &peer.name);
+        peers.filter(|peer| self.is_partner(peer) && self.may_reach(peer))
+    }
+
     fn awaited_records(&self, state: &State, key: Option<KeyName>) -> Vec<(RegionName, RecordId)> {
         let mut awaited = Vec::new();
-        for peer in state
-            .peers()
-            .filter(|peer| self.is_partner(&peer.name) && self.may_reach(&peer.name))
-        {
+        for partner in self.reachable_partners(state) {
             let records: Vec<RecordId> = match key {
                 Some(key) => vec![key.into()],
                 None => state
-                    .outbox_of(&peer.name, None)
+                    .outbox_of(partner, None)
                     .take(AWAITED_RECORDS_MAX)
                     .map(|row| row.record)
                     .filter(|record| matches!(record, RecordId::Identity(_)))
                     .collect(),
             };
-            awaited.extend(records.into_iter().map(|record| (peer.name.clone(), record)));
+            awaited.extend(records.into_iter().map(|record| (partner.clone(), record)));
         }
         awaited
     }

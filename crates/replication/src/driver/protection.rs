@@ -2,9 +2,9 @@
 
 use super::council::propose;
 use super::{Shared, idle_scan_interval};
-use kms_domain::feature_level::PROTECTION_LEVEL;
+use kms_domain::feature_level::{PROTECTION_LEVEL, SHARED_GRANTS_LEVEL};
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
-use kms_domain::model::command::ProtectKeys;
+use kms_domain::model::command::{PauseGrants, ProtectKeys};
 use kms_domain::{Command, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
     let mut scanned_at = Instant::now();
     loop {
         sleep(shared.limits.poll_interval).await;
+        follow_peer_levels(&shared).await;
 
         let state = shared.region.state();
         let accounts: Vec<_> = state.protected_accounts().cloned().collect();
@@ -64,6 +65,32 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
                 tracing::warn!(%error, "failed to update protected keys; will retry");
                 break;
             }
+        }
+    }
+}
+
+/// Pauses the replication of grants to each peer that reports too low a feature level, and resumes it after the
+/// peer's upgrade.
+async fn follow_peer_levels(shared: &Shared) {
+    let state = shared.region.state();
+    let has_protected_keys = state.protected_key_regions().next().is_some();
+    if !shared.region.leads() || !state.has_level(SHARED_GRANTS_LEVEL) || !has_protected_keys {
+        return;
+    }
+
+    let changes: Vec<PauseGrants> = state
+        .sites()
+        .filter_map(|peer| {
+            let pauses = shared.heartbeats.of(&peer.name)?.feature_level()? < SHARED_GRANTS_LEVEL;
+            let is_paused = !state.shares_grants_with(&peer.name);
+            let peer = peer.name.clone();
+            (pauses != is_paused).then_some(PauseGrants { peer, pauses })
+        })
+        .collect();
+    for change in changes {
+        let deadline = Instant::now() + shared.limits.region_timeout;
+        if let Err(error) = propose(shared, Command::PauseGrants(change), deadline).await {
+            tracing::warn!(%error, "failed to record whether a peer can receive grants; will retry");
         }
     }
 }

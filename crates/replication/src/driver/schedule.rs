@@ -1,4 +1,4 @@
-//! Chooses which key and identity records to ship to one peer next. The outbox in the state is authoritative,
+//! Chooses which records to ship to one peer next. The outbox in the state is authoritative,
 //! so losing this in-memory schedule only costs time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use kms_domain::State;
 use kms_domain::model::multi_region::{RecordId, RecordStamp};
 use kms_domain::multi_region;
-use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::vocabulary::{GrantId, RegionName, Timestamp};
 use tokio::time::Instant;
 
 use super::back_off::BackOff;
@@ -15,6 +15,9 @@ use super::board::Failure;
 
 /// Maximum records queued per outbox scan. The rest are found by the next scan.
 const QUEUE_KEYS_MAX: usize = 65_536;
+
+/// Maximum live grants among them. A revocation must not wait while all the grants of a key are copied.
+const QUEUE_GRANTS_MAX: usize = 512;
 
 /// Maximum concurrent shipments of one key. With only one, a change would wait for the previous receipt, and
 /// its caller for two round trips. With more, one busy key could occupy every request.
@@ -27,6 +30,8 @@ pub(crate) enum Version {
     Stamp(RecordStamp),
     /// An identity's version.
     Revision(u64),
+    /// The last id of a range of ended grants, or `None` for a live grant.
+    LastGrant(Option<GrantId>),
 }
 
 /// The outcome of trying to ship a record.
@@ -141,7 +146,14 @@ impl Schedule {
             self.can_send(state, key) && self.pauses.get(key).is_none_or(|pause| pause.until <= now)
         };
         let ready: BTreeSet<RecordId> = due.into_iter().filter(is_ready).collect();
-        self.queue.extend(ready);
+
+        // Live grants sort last.
+        let others = ready
+            .iter()
+            .filter(|record| !matches!(record, RecordId::Grant(..)))
+            .count();
+        self.queue
+            .extend(ready.into_iter().take(others + QUEUE_GRANTS_MAX));
     }
 
     /// Returns unsent records to the front of the queue, in their original order.
@@ -229,6 +241,6 @@ impl Schedule {
 fn stamp_of(state: &State, record: &RecordId) -> Option<RecordStamp> {
     match record {
         RecordId::Key(name) => Some(state.key(name)?.multi_region.as_ref()?.stamp()),
-        RecordId::Identity(_) => None,
+        RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
     }
 }

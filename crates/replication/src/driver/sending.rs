@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::messages::{AnyOutcome, AnyReceipt};
-use kms_domain::model::multi_region::{AcceptOutcome, IdentityOutcome, RecordId};
+use kms_domain::model::multi_region::{AcceptOutcome, GrantOutcome, IdentityOutcome, RecordId};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
@@ -212,7 +212,7 @@ fn receipt_of(
 
 async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt) -> RecordResult {
     let (held_more, settles_alone, deletion_acknowledged) = match &receipt {
-        AnyReceipt::Identity(_) => (false, true, false),
+        AnyReceipt::Identity(_) | AnyReceipt::Grant(_) => (false, true, false),
         AnyReceipt::Key(receipt) => (
             !receipt.materials_held.is_empty(),
             shipped.version.is_some() || matches!(receipt.outcome, AcceptOutcome::ImportsRecorded { .. }),
@@ -239,6 +239,7 @@ pub(crate) const fn outcome_name(outcome: &AnyOutcome) -> &'static str {
     match outcome {
         AnyOutcome::Key(outcome) => key_outcome_name(outcome),
         AnyOutcome::Identity(outcome) => identity_outcome_name(outcome),
+        AnyOutcome::Grant(outcome) => grant_outcome_name(outcome),
     }
 }
 
@@ -247,6 +248,7 @@ const fn receipt_name(receipt: &AnyReceipt) -> &'static str {
     match receipt {
         AnyReceipt::Key(receipt) => key_outcome_name(&receipt.outcome),
         AnyReceipt::Identity(receipt) => identity_outcome_name(&receipt.outcome),
+        AnyReceipt::Grant(receipt) => grant_outcome_name(&receipt.outcome),
     }
 }
 
@@ -255,6 +257,13 @@ const fn identity_outcome_name(outcome: &IdentityOutcome) -> &'static str {
         IdentityOutcome::Adopted { .. } => "adopted",
         IdentityOutcome::Stale { .. } => "stale",
         IdentityOutcome::Refused { .. } => "refused",
+    }
+}
+
+const fn grant_outcome_name(outcome: &GrantOutcome) -> &'static str {
+    match outcome {
+        GrantOutcome::Adopted { .. } => "adopted",
+        GrantOutcome::Refused { .. } => "refused",
     }
 }
 

@@ -92,7 +92,7 @@ fn receipt(response: &pb::ShipmentResponse) -> Receipt {
     match &response.outcome {
         Some(Outcome::Receipt(bytes)) => match decode_receipt(bytes).unwrap() {
             AnyReceipt::Key(receipt) => receipt,
-            other @ AnyReceipt::Identity(_) => panic!("{other:?}"),
+            other => panic!("{other:?}"),
         },
         other => panic!("{other:?}"),
     }

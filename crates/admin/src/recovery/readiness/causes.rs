@@ -7,6 +7,7 @@ use crate::blocks::display_name;
 use kms_authz::has_copy_in;
 use kms_authz::key_policy::display_session_arn;
 use kms_domain::KeyState;
+use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
 use kms_domain::model::grant::{Grant, GrantPrincipal};
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
@@ -337,17 +338,20 @@ impl Outage<'_> {
         let mut cause = about_key("grant", grant.key);
         cause.summary = format!("Grant {} on {id} exists only in {}.", grant.id, self.own);
 
+        if !id.is_multi_region() {
+            cause.advice = format!(
+                "Wait until the regions have exchanged their changes. Grants are copied only for protected keys, \
+                 and need feature level {SHARED_GRANTS_LEVEL} in both regions."
+            );
+            cause.manual = true;
+            return cause;
+        }
+
         if self.is_stand_in() {
             cause.advice = format!("Revoke it, unless callers of {} need it.", self.own);
             cause
                 .commands
                 .push(command(&self.own, &format!("grants revoke {id} {}", grant.id)));
-            return cause;
-        }
-
-        if !id.is_multi_region() {
-            cause.advice = "Allow the grantee in the key's policy, because grants are not copied.".to_owned();
-            cause.manual = true;
             return cause;
         }
 

@@ -68,7 +68,7 @@ export function wideFact(label, value) {
 }
 
 /**
- * Shows the start of a long id, with a button that copies all of it.
+ * Shows both ends of a long id, with a button that copies all of it. A protected key's grant ids differ only at the end.
  * @param {string} id
  * @param {string} what
  */
@@ -76,7 +76,7 @@ export function shortId(id, what) {
   return h(
     "span",
     { class: "copyable" },
-    h("span", { class: "mono nowrap" }, `${id.slice(0, 12)}…`),
+    h("span", { class: "mono nowrap" }, `${id.slice(0, 6)}…${id.slice(-6)}`),
     copyButton(id, what),
   );
 }

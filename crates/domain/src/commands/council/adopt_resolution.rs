@@ -6,6 +6,7 @@ use crate::model::council::Resolution;
 use crate::model::recovery::Loss;
 use crate::model::rows::{Row, RowKey};
 use crate::recovery::homes::{queue_reports_to_successor, readmits_new_incarnation};
+use crate::recovery::late_grants::revoke_late_grants;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
@@ -36,6 +37,7 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
 
     if !resolution.motion.lost.is_empty() {
         queue_reports_to_successor(state, &mut changes, resolution);
+        revoke_late_grants(state, &mut changes, resolution);
     }
     let own = &current_region(state)?.name;
     for region in &resolution.motion.lost {

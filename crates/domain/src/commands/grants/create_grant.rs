@@ -3,7 +3,10 @@
 use crate::commands::Outcome;
 use crate::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX, GRANTS_PER_KEY_MAX};
 use crate::model::grant::Grant;
+use crate::model::key::Key;
 use crate::model::rows::Row;
+use crate::multi_region::grants::{has_shared_grants, is_unused, next_id};
+use crate::rules::keys::replace_key;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
@@ -12,6 +15,12 @@ use std::sync::Arc;
 pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
     UsableKey::check(state, &grant.key, Operation::CreateGrant)?;
     check(grant)?;
+    let (key, _) = state.existing_key(&grant.key)?;
+    let is_shared = has_shared_grants(state, key);
+    if is_shared {
+        check_manages(state, key)?;
+    }
+
     if !grant.name.is_empty()
         && let Some(existing) = state
             .grants_named(grant.key, &grant.name)
@@ -25,15 +34,36 @@ pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
             grant.key.key_id
         )));
     }
-    if state.grant(&grant.key, &grant.id).is_some() {
+
+    let id = next_id(state, key).unwrap_or(grant.id);
+    if !is_unused(state, key, id) {
         return Err(KmsError::StaleGuard);
     }
+
     let mut changes = Changes::none();
-    changes.put(Row::Grant(Arc::new(grant.clone())));
-    Ok((Reply::GrantCreated { id: grant.id }, changes))
+    changes.put(Row::Grant(Arc::new(Grant { id, ..grant.clone() })));
+    if is_shared {
+        replace_key(&mut changes, key, |key| {
+            if let Some(link) = key.link_mut() {
+                link.last_grant = Some(id);
+            }
+        });
+    }
+    Ok((Reply::GrantCreated { id }, changes))
 }
 
-fn check(grant: &Grant) -> Result<(), KmsError> {
+/// Checks that this region owns a protected key, or has taken it over.
+fn check_manages(state: &State, key: &Key) -> Result<(), KmsError> {
+    if state.is_partner_copy(key) && !state.is_active_primary(key) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "this region has not taken over key {}, so it cannot create grants on it; try again later",
+            key.name.key_id
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn check(grant: &Grant) -> Result<(), KmsError> {
     let pairs = grant
         .constraint
         .as_ref()

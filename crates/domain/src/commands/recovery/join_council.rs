@@ -7,6 +7,7 @@ use crate::model::council::Resolution;
 use crate::model::recovery::Loss;
 use crate::model::rows::{Row, RowKey};
 use crate::recovery::homes::queue_reports_to_successor;
+use crate::recovery::late_grants::revoke_late_grants;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
@@ -52,6 +53,10 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     }
     for resolution in &command.resolutions {
         changes.put(Row::Resolution(Arc::new(resolution.clone())));
+    }
+    let is_loss = |resolution: &&Resolution| resolution.motion.lost.contains(own);
+    if let Some(loss) = command.resolutions.iter().find(is_loss) {
+        revoke_late_grants(state, &mut changes, loss);
     }
     for number in state.ballots.keys() {
         changes.remove(RowKey::Ballot(*number));

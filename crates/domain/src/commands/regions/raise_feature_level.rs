@@ -1,9 +1,10 @@
 //! Raises the region's feature level. The proposer has checked that all nodes support it.
 
 use crate::commands::Outcome;
-use crate::feature_level::IAM_LEVEL;
+use crate::feature_level::{IAM_LEVEL, SHARED_GRANTS_LEVEL};
 use crate::model::command::RaiseFeatureLevel;
 use crate::model::rows::Row;
+use crate::multi_region::grants::queue::start_sharing_grants;
 use crate::multi_region::identities::legacy_users::give_access_keys_users;
 use crate::rules::region::current_region;
 use crate::{Changes, Reply, State};
@@ -17,6 +18,11 @@ pub(crate) fn handle(state: &State, command: &RaiseFeatureLevel) -> Outcome {
         let mut region = region.clone();
         if region.feature_level < IAM_LEVEL && command.level >= IAM_LEVEL {
             give_access_keys_users(state, &mut changes, &region.name);
+        }
+        if region.feature_level < SHARED_GRANTS_LEVEL && command.level >= SHARED_GRANTS_LEVEL {
+            for peer in state.sites() {
+                start_sharing_grants(state, &mut changes, &peer.name);
+            }
         }
         region.feature_level = command.level;
         changes.put(Row::Region(Arc::new(region)));

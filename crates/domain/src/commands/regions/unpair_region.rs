@@ -40,6 +40,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     if state.kmip_regions.contains_key(peer) {
         changes.remove(RowKey::KmipRegion(peer.clone()));
     }
+    changes.remove(RowKey::PausedGrants(peer.clone()));
     changes.remove(RowKey::Peer(peer.clone()));
     Ok((Reply::Done, changes))
 }

@@ -6,15 +6,31 @@
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, Creator, IdentityId};
 use crate::model::key::{KeyName, WrappedMaterial};
-use crate::vocabulary::{AccessKeyId, AccountId, IamId, Incarnation, Principal, RegionName, Timestamp};
+use crate::vocabulary::{
+    AccessKeyId, AccountId, GrantId, IamId, Incarnation, Principal, RegionName, Timestamp,
+};
 
-/// Identifies the subject of an outbox entry or a shipment.
+/// Identifies the subject of an outbox entry or a shipment. Records are shipped in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordId {
     /// A multi-Region key.
     Key(KeyName),
     /// An account, access key or IAM resource.
     Identity(IdentityId),
+    /// The range of a protected key's ended grants that begins with this id.
+    EndedGrants(KeyName, GrantId),
+    /// A live grant of a protected key.
+    Grant(KeyName, GrantId),
+}
+
+impl RecordId {
+    /// The key, if the record is about its grants.
+    pub const fn key_of_grants(&self) -> Option<KeyName> {
+        match self {
+            Self::EndedGrants(key, _) | Self::Grant(key, _) => Some(*key),
+            Self::Key(_) | Self::Identity(_) => None,
+        }
+    }
 }
 
 impl From<KeyName> for RecordId {

@@ -2,7 +2,7 @@
 
 use crate::model::protection::ProtectedSettings;
 use crate::vocabulary::tags::Tags;
-use crate::vocabulary::{AliasName, RegionName, Timestamp};
+use crate::vocabulary::{AliasName, GrantId, RegionName, Timestamp};
 use std::collections::BTreeSet;
 
 /// The state of a copy that an operator has linked. While the link is in force, the copy's policy and tags
@@ -25,6 +25,8 @@ pub struct Link {
     pub is_disable_pending: bool,
     /// Set if the key is protected. Its link is then always in force.
     pub owner: Option<RegionName>,
+    /// The id of the last grant that this incarnation of the region created on a protected key. Regional.
+    pub last_grant: Option<GrantId>,
 }
 
 /// The additional settings in the record of a linked primary.

@@ -48,6 +48,8 @@ pub struct RolledBackChanges {
     pub imported: Option<MaterialId>,
     /// The policy, tags, aliases, description and deletion that a protected key had.
     pub settings: Option<Box<Linked>>,
+    /// Whether this region has revoked grants that it created after it was declared lost.
+    pub has_late_grants: bool,
 }
 
 impl RolledBackChanges {
@@ -61,6 +63,7 @@ impl RolledBackChanges {
             moved_to: None,
             imported: None,
             settings: None,
+            has_late_grants: false,
         }
     }
 

@@ -5,6 +5,7 @@ use crate::feature_level::{PROTECTION_LEVEL, READMISSION_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::Role;
 use crate::model::rows::Row;
+use crate::multi_region::grants::queue::{queue_all_grants, receives_grants};
 use crate::multi_region::outbox::mark_dirty;
 use crate::vocabulary::{KeyOrigin, RegionName};
 use crate::{Changes, State};
@@ -26,11 +27,15 @@ pub(crate) fn forget_receipts(state: &State, changes: &mut Changes, held: &Key, 
 }
 
 /// Queues whatever this copy owes `peer`: a primary's record or notice, or an imported replica's report to
-/// its primary.
+/// its primary, and the grants of a protected key.
 pub(crate) fn queue_key_for_peer(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
     let Some(copy) = &key.multi_region else {
         return;
     };
+    if receives_grants(state, key, peer) {
+        queue_all_grants(state, changes, key.name, peer);
+    }
+
     let has_yielded = copy
         .failover
         .as_ref()

@@ -2,6 +2,7 @@
 
 use super::iam;
 use crate::model::command::{EndGrant, OfferKey, RemoveProxyCredential};
+use crate::model::grant::EndedGrants;
 use crate::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
 use crate::model::key::{Alias, Key, KeyName, Material};
 use crate::model::kmip::KmipObject;
@@ -63,6 +64,7 @@ impl Comparison<'_> {
                     Revocation::Grant(end),
                 );
             }
+            Row::EndedGrants(range) => self.ended_grants(range),
             Row::Account(row) => {
                 self.add_if(row.status != AccountStatus::Active, Revocation::Account(row.id))
             }
@@ -117,6 +119,7 @@ impl Comparison<'_> {
             | Row::EncryptionCount(_)
             | Row::WaitingMaterial(_)
             | Row::Adoption(_)
+            | Row::PausedGrants(_)
             | Row::LostRevocation(_) => {}
         }
     }
@@ -156,6 +159,26 @@ impl Comparison<'_> {
         let is_managed = key.shares_settings() && !key.is_replica();
         if is_managed && restored.is_none_or(|held| key.version().has_reverted_edits(&held.version())) {
             self.check_peers(key.name.into(), &format!("key {}", key.name));
+        }
+    }
+
+    /// Reports revoked grants that a peer may bring back, because they are newer than the restored state.
+    fn ended_grants(&mut self, range: &EndedGrants) {
+        let EndedGrants { key, first, last } = *range;
+        let is_known =
+            self.restored.grant(&key, &last).is_some() || self.restored.ended_range(key, last).is_some();
+
+        let record = RecordId::EndedGrants(key, first);
+        let later = self.later;
+        let is_unsent = later
+            .peers()
+            .any(|peer| later.outbox_row(&peer.name, &record).is_some());
+
+        if is_unsent && !is_known {
+            self.found.push(Revocation::Manual(format!(
+                "After the readmission, revoke any grant of key {key} with an id from {first} to {last}, because \
+                 its revocation had not reached every peer"
+            )));
         }
     }
 

@@ -108,6 +108,7 @@ impl EventCounts {
         let outcome = match outcome {
             AnyOutcome::Key(outcome) => outcome,
             AnyOutcome::Identity(outcome) => return self.count(identity_outcome_event(outcome)),
+            AnyOutcome::Grant(_) => return,
         };
         self.count(key_outcome_event(outcome));
         let reason = match outcome {

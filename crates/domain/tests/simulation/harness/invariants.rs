@@ -5,6 +5,7 @@ mod acknowledged_is_held;
 mod ciphertexts_decrypt;
 mod confirmed_changes_survive;
 mod deleted_stays_deleted;
+mod grants_follow_keys;
 mod identities_follow_home;
 mod imported_bytes;
 mod kmip_objects_are_safe;
@@ -38,6 +39,11 @@ pub(crate) struct AppliedEntry<'a> {
 /// A safety property. An error describes the violation.
 pub(crate) trait Invariant: Fork {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String>;
+
+    /// Checks what holds only once all messages have arrived.
+    fn converged(&self, _regions: &[SimRegion]) -> Result<(), String> {
+        Ok(())
+    }
 
     /// The invariant's own state that affects later checks. The exhaustive search includes it in its
     /// fingerprints.
@@ -83,6 +89,7 @@ impl Invariants {
                 Box::new(rollbacks_are_saved::RollbacksAreSaved::default()),
                 Box::new(kmip_objects_are_safe::KmipObjectsAreSafe),
                 Box::new(protected_keys_are_safe::ProtectedKeysAreSafe::default()),
+                Box::new(grants_follow_keys::GrantsFollowKeys::default()),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }
@@ -141,6 +148,9 @@ impl Invariants {
     }
 
     pub(crate) fn converged(&self, regions: &[SimRegion]) -> Result<(), String> {
+        for property in &self.properties {
+            property.converged(regions)?;
+        }
         self.ciphertexts.converged(regions)
     }
 }

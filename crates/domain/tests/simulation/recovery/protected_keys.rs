@@ -290,6 +290,7 @@ fn run_randomly(world: &mut World) {
         }
         let [here, there] = [(); 2].map(|()| world.prng.below(world.regions.len()));
         world.lift_fence(here);
+        world.change_grants(here, there);
         let keys: Vec<_> = world.regions[here].state.keys().map(|key| key.name).collect();
         let alias = format!("alias/{there}").parse().unwrap();
         match (world.prng.below(24), world.prng.pick(&keys).copied()) {

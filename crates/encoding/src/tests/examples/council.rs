@@ -128,6 +128,7 @@ fn rolled_back_changes() -> RolledBackChanges {
         moved_to: Some(other_region()),
         imported: Some(material_id()),
         settings: None,
+        has_late_grants: false,
     }
 }
 

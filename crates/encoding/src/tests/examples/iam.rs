@@ -147,7 +147,7 @@ fn block() -> Block {
     }
 }
 
-fn grant() -> Grant {
+pub(super) fn grant() -> Grant {
     Grant {
         key: key(),
         id: GrantId([0x92; 32]),

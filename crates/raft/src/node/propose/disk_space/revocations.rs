@@ -7,7 +7,7 @@ use kms_domain::model::council::Motion;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::model::key_hierarchy::HierarchyChange;
-use kms_domain::model::multi_region::{IdentityRecord, ShipmentBody};
+use kms_domain::model::multi_region::{GrantRecord, IdentityRecord, ShipmentBody};
 use kms_domain::{Command, State};
 use kms_storage::Writable;
 
@@ -87,6 +87,7 @@ fn content_of(state: &State, command: &Command, bytes: usize) -> Option<Content>
             IdentityRecord::AccessKey(key) => removal_if(key.status != AccessKeyStatus::Active),
             IdentityRecord::IamResource(row) => content_of_row(state, row),
         },
+        Command::AcceptGrant(shipment) => removal_if(matches!(shipment.record, GrantRecord::Ended(_))),
         Command::AcceptShipment(shipment) => match (&shipment.body, state.key(&shipment.key)) {
             (ShipmentBody::Record { .. }, None) => Content::Addition,
             // Only the record of a linked key has a policy.

@@ -1,0 +1,125 @@
+//! Queries about the replicated grants of protected keys.
+
+use crate::State;
+use crate::feature_level::SHARED_GRANTS_LEVEL;
+use crate::model::grant::EndedGrants;
+use crate::model::key::{Key, KeyName};
+use crate::model::multi_region::RecordId;
+use crate::model::rows::OutboxRow;
+use crate::vocabulary::{GrantId, RegionName};
+use std::collections::BTreeSet;
+
+const LOWEST_ID: GrantId = GrantId([0; 32]);
+const HIGHEST_ID: GrantId = GrantId([0xff; 32]);
+
+impl State {
+    /// The ranges of a protected key's revoked and retired grants, in order.
+    pub fn ended_grants(&self, key: KeyName) -> impl Iterator<Item = EndedGrants> {
+        self.ended_grants_until(key, HIGHEST_ID)
+    }
+
+    /// Those of [`State::ended_grants`] that begin at or before `id`.
+    pub(crate) fn ended_grants_until(
+        &self,
+        key: KeyName,
+        id: GrantId,
+    ) -> impl DoubleEndedIterator<Item = EndedGrants> {
+        let rows = self.ended_grants.range((key, LOWEST_ID)..=(key, id));
+        rows.map(|(_, range)| **range)
+    }
+
+    /// The range that contains a grant, if it was revoked or retired while its key was protected.
+    pub fn ended_range(&self, key: KeyName, id: GrantId) -> Option<EndedGrants> {
+        let nearest = self.ended_grants_until(key, id).next_back();
+        nearest.filter(|range| id <= range.last)
+    }
+
+    /// Whether this region and `peer` both have the feature level to exchange grants, as far as is known.
+    pub fn shares_grants_with(&self, peer: &RegionName) -> bool {
+        self.has_level(SHARED_GRANTS_LEVEL) && !self.paused_grants.contains_key(peer)
+    }
+
+    /// Whether `peer` has neither acknowledged nor refused the creation or the end of a grant.
+    pub fn is_grant_on_its_way(&self, peer: &RegionName, key: KeyName, id: GrantId) -> bool {
+        let record = match self.ended_range(key, id) {
+            Some(range) => RecordId::EndedGrants(key, range.first),
+            None => RecordId::Grant(key, id),
+        };
+        let row = self.outbox_row(peer, &record);
+        row.is_some_and(|row| row.refusal.is_none())
+    }
+
+    /// The outbox entries for a key's ended grants.
+    pub(crate) fn queued_ended_grants(
+        &self,
+        peer: &RegionName,
+        key: KeyName,
+    ) -> impl Iterator<Item = &OutboxRow> {
+        let bound = |id| (peer.clone(), RecordId::EndedGrants(key, id));
+        let rows = self.outbox.range(bound(LOWEST_ID)..=bound(HIGHEST_ID));
+        rows.map(|(_, row)| &**row)
+    }
+
+    /// The outbox entries for a key's ended and live grants.
+    pub(crate) fn queued_grants(&self, peer: &RegionName, key: KeyName) -> impl Iterator<Item = &OutboxRow> {
+        let bound = |id| (peer.clone(), RecordId::Grant(key, id));
+        let live = self.outbox.range(bound(LOWEST_ID)..=bound(HIGHEST_ID));
+        self.queued_ended_grants(peer, key)
+            .chain(live.map(|(_, row)| &**row))
+    }
+
+    /// Whether one of `partners` may have other grants on a key than this region. The list may include this region.
+    pub(super) fn has_uncopied_grants(&self, key: &Key, partners: &[RegionName]) -> bool {
+        let has_grants = self.grant_count_on(&key.name) > 0;
+        if key.owner().is_none() {
+            return has_grants;
+        }
+
+        let is_behind = |partner: &RegionName| {
+            if self.shares_grants_with(partner) {
+                self.queued_grants(partner, key.name).next().is_some()
+            } else {
+                has_grants
+            }
+        };
+        !self.is_partner_copy(key) && self.without_own(partners).any(is_behind)
+    }
+
+    /// Counts the keys for which [`State::has_uncopied_grants`] holds. It examines all keys with grants only
+    /// during an upgrade.
+    pub(super) fn keys_with_uncopied_grants(&self, partners: &[RegionName]) -> u64 {
+        let mut candidates = BTreeSet::new();
+        for partner in self.without_own(partners) {
+            if self.shares_grants_with(partner) {
+                let queued = self.outbox_of(partner, None);
+                candidates.extend(queued.filter_map(|row| row.record.key_of_grants()));
+            } else {
+                candidates.extend(self.derived.grants_per_key.keys().copied());
+            }
+        }
+
+        let protected = candidates
+            .iter()
+            .filter_map(|name| self.key(name))
+            .filter(|key| key.owner().is_some() && self.has_uncopied_grants(key, partners));
+        (self.derived.keys_with_regional_grants.len() + protected.count()) as u64
+    }
+
+    /// Updates the index after a write to the key or to one of its grants.
+    pub(super) fn index_regional_grants(&mut self, name: &KeyName) {
+        if self.grant_count_on(name) > 0 && self.key(name).is_some_and(|key| key.owner().is_none()) {
+            self.derived.keys_with_regional_grants.insert(*name);
+        } else {
+            self.derived.keys_with_regional_grants.remove(name);
+        }
+    }
+
+    /// Fills the empty index of a state that has just been loaded.
+    pub(super) fn index_all_regional_grants(&mut self) {
+        // The clone shares the map's nodes.
+        let counts = self.derived.grants_per_key.clone();
+        for name in counts.keys() {
+            self.index_regional_grants(name);
+        }
+    }
+}

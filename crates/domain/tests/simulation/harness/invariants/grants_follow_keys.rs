@@ -1,0 +1,116 @@
+//! A grant of a protected key ends only if some region has revoked it, and never returns to a copy that knew of that.
+//! Once the regions have converged, all copies have the same grants. Every creation and revocation then holds,
+//! unless the region that made it was restored or, for a creation, the key was erased somewhere.
+
+use super::{AppliedEntry, Invariant, key_changes};
+use crate::simulation::harness::region::SimRegion;
+use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::{GrantId, Incarnation};
+use kms_domain::{Command, RowKey};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default, Clone)]
+pub(crate) struct GrantsFollowKeys {
+    /// Each grant, with the incarnation of the region that created it.
+    created: BTreeMap<(KeyName, GrantId), Incarnation>,
+    /// Each revoked grant, with the incarnation of a region that revoked it.
+    revoked: BTreeMap<(KeyName, GrantId), Incarnation>,
+    erased: BTreeSet<KeyName>,
+}
+
+impl Invariant for GrantsFollowKeys {
+    fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
+        let state = &entry.here.state;
+        let here = &entry.here.name;
+        if !state.has_level(SHARED_GRANTS_LEVEL) {
+            return Ok(());
+        }
+
+        let erased = key_changes(entry).filter(|(_, after)| after.is_none());
+        self.erased
+            .extend(erased.filter_map(|(before, _)| Some(before?.name)));
+
+        let incarnation = entry.here.region().incarnation;
+        let is_received = matches!(entry.proposal.command, Command::AcceptGrant(_));
+        for change in entry.changes {
+            let RowKey::Grant(key, id) = change.key else {
+                continue;
+            };
+            if state.key(&key).is_none_or(|key| key.owner().is_none()) {
+                continue;
+            }
+
+            let is_live = change.after.is_some();
+            if is_live == state.ended_range(key, id).is_some() {
+                return Err(format!(
+                    "{here} revived grant {id}, or removed it without a tombstone"
+                ));
+            }
+            match (is_live, is_received) {
+                (true, false) if self.created.insert((key, id), incarnation).is_some() => {
+                    return Err(format!("{here} used the id of grant {id} again"));
+                }
+                (false, false) => drop(self.revoked.insert((key, id), incarnation)),
+                (false, true) if !self.revoked.contains_key(&(key, id)) => {
+                    return Err(format!("{here} ended grant {id}, which no region has revoked"));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn converged(&self, regions: &[SimRegion]) -> Result<(), String> {
+        let is_current = |incarnation: &Incarnation| {
+            regions
+                .iter()
+                .any(|region| region.region().incarnation == *incarnation)
+        };
+        let has_restore = regions.iter().any(|region| region.restored);
+
+        for region in regions {
+            let state = &region.state;
+            let here = &region.name;
+            let holds = |name: &KeyName| state.key(name).is_some_and(|key| !key.was_destroyed());
+
+            for ((key, id), by) in &self.revoked {
+                let is_remembered = !has_restore || (is_current(by) && !self.erased.contains(key));
+                if is_remembered && holds(key) && state.grant(key, id).is_some() {
+                    return Err(format!("the revoked grant {id} on {key} is live in {here}"));
+                }
+            }
+            for ((key, id), by) in &self.created {
+                let is_kept =
+                    is_current(by) && !self.erased.contains(key) && !self.revoked.contains_key(&(*key, *id));
+                if is_kept && holds(key) && state.grant(key, id).is_none() {
+                    return Err(format!("grant {id} on {key} is missing in {here}"));
+                }
+            }
+            check_equal_to_primaries(region, regions)?;
+        }
+        Ok(())
+    }
+}
+
+fn check_equal_to_primaries(region: &SimRegion, regions: &[SimRegion]) -> Result<(), String> {
+    let state = &region.state;
+    for key in state
+        .keys()
+        .filter(|key| key.owner().is_some() && !key.was_destroyed())
+    {
+        let primary = &key.multi_region.as_ref().unwrap().epoch.region;
+        let other = &regions.iter().find(|other| other.name == *primary).unwrap().state;
+
+        let is_shared = state.shares_grants_with(primary) && other.shares_grants_with(&region.name);
+        let is_equal = state.grants_on(key.name).eq(other.grants_on(key.name))
+            && state.ended_grants(key.name).eq(other.ended_grants(key.name));
+        if is_shared && !is_equal {
+            return Err(format!(
+                "the grants on {} differ between {} and {primary}",
+                key.name, region.name
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,199 @@
+//! The grants of protected keys under conversion, failover and restore.
+
+use super::failover::{promote, run_rounds};
+use super::protected_keys::{fail_back, installation, pass_a_month, restore};
+use super::restored_together::delete;
+use crate::simulation::harness::levels::Levels;
+use crate::simulation::harness::network::NetworkQuality;
+use crate::simulation::harness::world::World;
+use kms_domain::feature_level::{PROTECTION_LEVEL, SHARED_GRANTS_LEVEL};
+use kms_domain::model::key::KeyName;
+use kms_domain::state::Gap;
+use kms_domain::vocabulary::GrantId;
+use std::collections::BTreeSet;
+
+const OWNER: usize = 0;
+const PARTNER: usize = 1;
+
+/// Returns two sites and a witness, with a protected key that has two grants.
+fn granted() -> (World, KeyName, [GrantId; 2]) {
+    let mut world = installation(1, 3, Some(2));
+    world.protect(OWNER, true).unwrap();
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    let ids = [(); 2].map(|()| world.create_grant(OWNER, key).unwrap());
+    world.converge();
+    assert_both_have(&world, key, &ids);
+    (world, key, ids)
+}
+
+fn live(world: &World, here: usize, key: KeyName) -> BTreeSet<GrantId> {
+    let grants = world.regions[here].state.grants_on(key);
+    grants.map(|grant| grant.id).collect()
+}
+
+#[track_caller]
+fn assert_both_have(world: &World, key: KeyName, ids: &[GrantId]) {
+    for here in [OWNER, PARTNER] {
+        assert_eq!(
+            live(world, here, key),
+            ids.iter().copied().collect(),
+            "region {here}"
+        );
+    }
+}
+
+/// Whether the owner reports that the partner lacks some of the key's grants.
+fn reports_gap(world: &World, key: KeyName) -> bool {
+    let partners = [world.regions[PARTNER].name.clone()];
+    let state = &world.regions[OWNER].state;
+    let is_listed = state
+        .gaps_of(state.key(&key).unwrap(), &partners)
+        .any(|gap| gap == Gap::Grants);
+    assert_eq!(state.gaps(&partners).get(&Gap::Grants), is_listed.then_some(&1));
+    is_listed
+}
+
+#[test]
+fn partner_revokes_grants_but_creates_none_before_a_failover() {
+    let (mut world, key, [revoked, kept]) = granted();
+    world.regions[OWNER].cut_off = true;
+    world.end_grant(PARTNER, key, revoked).unwrap();
+    world.create_grant(PARTNER, key).unwrap_err();
+
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[kept]);
+}
+
+#[test]
+fn returning_owner_keeps_only_the_grants_from_before_its_loss() {
+    let (mut world, key, [first, second]) = granted();
+    world.regions[OWNER].cut_off = true;
+    let unsent = world.create_grant(OWNER, key).unwrap();
+    assert!(reports_gap(&world, key));
+    promote(&mut world, OWNER, [1, 2]);
+
+    world.create_grant(OWNER, key).unwrap();
+    world.end_grant(OWNER, key, first).unwrap();
+    let of_successor = world.create_grant(PARTNER, key).unwrap();
+    world.end_grant(PARTNER, key, second).unwrap();
+
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[unsent, of_successor]);
+    assert!(!reports_gap(&world, key));
+    let rolled_back = world.regions[OWNER].state.rolled_back_changes_of(&key);
+    assert!(rolled_back.unwrap().has_late_grants);
+}
+
+#[test]
+fn restored_site_stays_fenced_until_its_grants_are_current() {
+    for here in [OWNER, PARTNER] {
+        let empty = installation(1, 3, Some(2)).regions[here].state.clone();
+        let (mut world, key, [revoked, kept]) = granted();
+        let backup = world.regions[here].state.clone();
+        world.end_grant(OWNER, key, revoked).unwrap();
+        let newer = world.create_grant(OWNER, key).unwrap();
+        world.converge();
+        pass_a_month(&mut world);
+
+        for backup in [&backup, &empty] {
+            let mut world = world.fork();
+            restore(&mut world, here, backup);
+            for _ in 0..20 {
+                (0..3).for_each(|region| world.learn_resolution(region));
+                world.lift_fence(here);
+                if !world.regions[here].region().fenced {
+                    break;
+                }
+                world.round();
+            }
+            assert!(!world.regions[here].region().fenced);
+            assert_both_have(&world, key, &[kept, newer]);
+
+            fail_back(&mut world);
+            let newest = world.create_grant(OWNER, key).unwrap();
+            world.converge();
+            assert_both_have(&world, key, &[kept, newer, newest]);
+        }
+    }
+}
+
+#[test]
+fn revocation_survives_the_deletion_of_a_key_that_returns() {
+    let (mut world, key, [revoked, kept]) = granted();
+    world.regions[OWNER].cut_off = true;
+    world.end_grant(OWNER, key, revoked).unwrap();
+    delete(&mut world, OWNER, &key);
+    pass_a_month(&mut world);
+    assert!(world.regions[OWNER].state.key(&key).is_none());
+
+    promote(&mut world, OWNER, [1, 2]);
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[kept]);
+}
+
+#[test]
+fn released_partner_hands_over_its_revocations_first() {
+    let (mut world, key, [revoked, kept]) = granted();
+    world.end_grant(PARTNER, key, revoked).unwrap();
+    world.protect(OWNER, false).unwrap();
+    world.maintain_protection(OWNER);
+    world.deliver_due(OWNER, PARTNER);
+
+    world.converge();
+    assert!(world.regions[PARTNER].state.key(&key).is_none());
+    assert_eq!(live(&world, OWNER, key), [kept].into());
+}
+
+#[test]
+fn tombstones_and_outbox_do_not_grow_with_ended_grants() {
+    let (mut world, key, [first, second]) = granted();
+    world.regions[PARTNER].cut_off = true;
+    for _ in 0..100 {
+        let ids = [(); 3].map(|()| world.create_grant(OWNER, key).unwrap());
+        for position in [0, 2, 1] {
+            world.end_grant(OWNER, key, ids[position]).unwrap();
+        }
+    }
+    world.end_grant(OWNER, key, first).unwrap();
+    assert_eq!(world.regions[OWNER].state.outbox_len(), 2);
+
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[second]);
+    assert_eq!(world.regions[PARTNER].state.ended_grants(key).count(), 2);
+
+    delete(&mut world, OWNER, &key);
+    pass_a_month(&mut world);
+    for region in &world.regions {
+        assert_eq!(region.state.ended_grants(key).count(), 0);
+    }
+}
+
+#[test]
+fn existing_grants_are_copied_once_both_sites_are_upgraded() {
+    let levels = Levels::Range {
+        first: PROTECTION_LEVEL,
+        last: SHARED_GRANTS_LEVEL,
+    };
+    let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, levels, Some(2));
+    world.form_council();
+    world.protect(OWNER, true).unwrap();
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    let [revoked, kept] = [(); 2].map(|()| world.create_grant(OWNER, key).unwrap());
+    world.converge();
+    assert!(reports_gap(&world, key));
+
+    // Nothing waits for a partner that cannot receive grants.
+    world.raise_level(OWNER, SHARED_GRANTS_LEVEL);
+    world.pause_grants(OWNER, PARTNER, true).unwrap();
+    world.end_grant(OWNER, key, revoked).unwrap();
+    let newer = world.create_grant(OWNER, key).unwrap();
+    run_rounds(&mut world);
+    assert_eq!(world.regions[OWNER].state.outbox_len(), 0);
+    assert!(reports_gap(&world, key));
+
+    world.raise_all(SHARED_GRANTS_LEVEL);
+    world.pause_grants(OWNER, PARTNER, false).unwrap();
+    world.converge();
+    assert_both_have(&world, key, &[kept, newer]);
+    assert!(!reports_gap(&world, key));
+}
