@@ -4,7 +4,7 @@
 use crate::CallAction;
 use crate::call::Call;
 use crate::change::AuthorizedChange;
-use crate::stand_in::{check_manageable, check_shared, local_reference};
+use crate::stand_in::{check_has_grants, check_manageable, check_shared, local_reference};
 use crate::validation::{KeyForms, key_reference};
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request, Resource};
 use kms_domain::key_states::check_state;
@@ -238,6 +238,11 @@ impl<'a> Authorizer<'a> {
         self.state.has_adoptions(self.call.account())
     }
 
+    /// Whether this region has a copy of a protected key with this name.
+    pub fn is_protected_key(&self, name: &KeyName) -> bool {
+        self.state.key(name).is_some_and(|key| key.owner().is_some())
+    }
+
     /// Whether two references resolve to the same existing key.
     pub fn is_same_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
         let key = |reference: &KeyReference| {
@@ -357,8 +362,8 @@ impl<'a> Authorizer<'a> {
         (member, text): (&str, &str),
         build_grant: impl Fn(&State, KeyName) -> Result<Grant, OperationError>,
     ) -> Result<AuthorizedKey, OperationError> {
-        let reference = key_reference(member, text, KeyForms::IdOrArn)?;
-        match self.state.resolve(self.call.account(), &reference) {
+        let reference = self.localize(key_reference(member, text, KeyForms::IdOrArn)?)?;
+        match self.resolve(&reference) {
             Ok(resolved) => match build_grant(self.state, resolved.name()) {
                 Ok(grant) => self.resolved(resolved, Some(&grant)),
                 // Report an invalid grant only to a caller that may create grants.
@@ -383,7 +388,11 @@ impl<'a> Authorizer<'a> {
             .state
             .key_arn(&key)
             .ok_or_else(|| KmsError::Bootstrap("this region has not been bootstrapped".into()))?;
-        let resolved = self.state.resolve(key.account, &KeyReference::KeyArn(arn));
+        let resolved = self.state.resolve_for(
+            key.account,
+            &KeyReference::KeyArn(arn),
+            self.context.addressed_region.as_ref(),
+        );
         match (resolved, self.state.grant(&key, id)) {
             (Ok(resolved), Some(grant)) => Ok(self.resolved(resolved, Some(grant))?.allowed),
             _ => {
@@ -400,6 +409,7 @@ impl<'a> Authorizer<'a> {
         if let Some(addressed) = &self.context.addressed_region {
             check_shared(self.state, &resolved, addressed)?;
             check_manageable(&resolved, self.call.action)?;
+            check_has_grants(self.state, addressed, self.call.action)?;
             addressed_arn = Some(Box::new(KeyArn {
                 region: addressed.clone(),
                 ..resolved.arn

@@ -59,18 +59,19 @@ impl Markers {
 
     /// Verifies that a marker belongs to this listing and account, and returns its position.
     pub fn verify(&self, listing: &str, account: AccountId, marker: &str) -> Result<String, KmsError> {
-        if marker.len() > MARKER_CHARS_MAX {
-            return Err(KmsError::InvalidMarker);
-        }
-        let bytes = match marker.strip_prefix('+') {
-            Some(rest) => URL_SAFE_NO_PAD.decode(format!("-{rest}")),
-            None => URL_SAFE_NO_PAD.decode(marker),
-        };
-        let bytes = bytes.map_err(|_| KmsError::InvalidMarker)?;
-        let (tag, position) = bytes.split_at_checked(TAG_BYTES).ok_or(KmsError::InvalidMarker)?;
-        aws_lc_rs::hmac::verify(&self.key, &Self::mac_input(listing, account, position), tag)
-            .map_err(|_| KmsError::InvalidMarker)?;
-        String::from_utf8(position.to_vec()).map_err(|_| KmsError::InvalidMarker)
+        let (tag, position) = decode(marker)?;
+        aws_lc_rs::hmac::verify(
+            &self.key,
+            &Self::mac_input(listing, account, position.as_bytes()),
+            &tag,
+        )
+        .map_err(|_| KmsError::InvalidMarker)?;
+        Ok(position)
+    }
+
+    /// Returns the position that a marker claims, which any caller could have written.
+    pub fn unverified_position(marker: &str) -> Result<String, KmsError> {
+        Ok(decode(marker)?.1)
     }
 
     fn tag(&self, listing: &str, account: AccountId, position: &[u8]) -> aws_lc_rs::hmac::Tag {
@@ -87,6 +88,22 @@ impl Markers {
         bytes.extend_from_slice(position);
         bytes
     }
+}
+
+/// Splits a marker into its tag and its position.
+fn decode(marker: &str) -> Result<([u8; TAG_BYTES], String), KmsError> {
+    if marker.len() > MARKER_CHARS_MAX {
+        return Err(KmsError::InvalidMarker);
+    }
+    let bytes = match marker.strip_prefix('+') {
+        Some(rest) => URL_SAFE_NO_PAD.decode(format!("-{rest}")),
+        None => URL_SAFE_NO_PAD.decode(marker),
+    };
+    let bytes = bytes.map_err(|_| KmsError::InvalidMarker)?;
+
+    let (tag, position) = bytes.split_first_chunk().ok_or(KmsError::InvalidMarker)?;
+    let position = String::from_utf8(position.to_vec()).map_err(|_| KmsError::InvalidMarker)?;
+    Ok((*tag, position))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub use route::{BLOCK_ADVICE, Route, manages_linked_key, with_alternatives};
 
 use crate::{Call, Service};
 use kms_authz::{has_copy_in, stand_in_serves};
+use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
 use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{KeyReference, RegionName};
 use kms_domain::{KmsError, Operation, Resolved, State};
@@ -79,8 +80,39 @@ fn is_shared(key: &Key, operation: Operation) -> bool {
             // Only the owner of a protected key knows which alias names are free.
             Operation::CreateAlias | Operation::UpdateAlias | Operation::DeleteAlias => key.owner().is_none(),
             Operation::UpdateKeyDescription | Operation::CancelKeyDeletion => key.owner().is_some(),
+            _ if is_about_grants(operation) => key.owner().is_some(),
             _ => true,
         }
+}
+
+const fn is_about_grants(operation: Operation) -> bool {
+    matches!(
+        operation,
+        Operation::CreateGrant
+            | Operation::ListGrants
+            | Operation::ListRetirableGrants
+            | Operation::RevokeGrant
+            | Operation::RetireGrant
+    )
+}
+
+/// Checks that this region exchanges grants with the addressed region, if the operation is about grants. A listing
+/// would otherwise be incomplete, and a change would not reach that region.
+///
+/// # Errors
+/// If the feature level of either region is too low.
+pub fn check_has_grants(
+    state: &State,
+    addressed: &RegionName,
+    operation: Operation,
+) -> Result<(), OperationError> {
+    if is_about_grants(operation) && !state.shares_grants_with(addressed) {
+        return Err(OperationError::Timeout(format!(
+            "Only {addressed} has its grants, because copying them needs feature level {SHARED_GRANTS_LEVEL} in both \
+             regions. Try again when {addressed} is available."
+        )));
+    }
+    Ok(())
 }
 
 /// Translates an ARN of the addressed region to `own`. As there, the ARNs of all other regions are rejected.

@@ -2,6 +2,7 @@
 //! downgraded and one is replaced, while the other region still runs the release.
 
 mod access;
+mod grants;
 mod kmip;
 mod stand_in;
 

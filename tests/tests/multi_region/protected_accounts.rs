@@ -2,6 +2,7 @@
 
 mod dismissal;
 mod disputes;
+mod grants;
 
 use anyhow::{Context, ensure};
 use aws_credential_types::Credentials;
@@ -220,7 +221,12 @@ async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<
     let grant = json!({"KeyId": key, "GranteePrincipal": format!("arn:aws:iam::{ACCOUNT}:root"), "Operations": ["Decrypt"]});
     sites.call(OWNER, "CreateGrant", grant).await?;
     sites
-        .prints("status -o json", r#""grants": 1, "imported": 1"#)
+        .expect(
+            OWNER,
+            "DescribeKey",
+            on(&key),
+            r#""OutageProtection":"protected""#,
+        )
         .await?;
     let scheduled = sites.call(PARTNER, "ScheduleKeyDeletion", on(&own)).await?;
     assert_eq!(scheduled["KeyState"], "PendingDeletion");
@@ -492,6 +498,7 @@ async fn restored_owner_gets_back_what_its_backup_lacks() -> anyhow::Result<()> 
     let mut sites = Sites::start("protected_restore").await?;
     let rotated = sites.create_key(OWNER, "alias/rotated", json!({})).await?;
     let revoked = sites.create_key(OWNER, "alias/revoked", json!({})).await?;
+    let older_grant = grants::create(&sites, OWNER, &rotated, grants::ROOT).await?;
     let backup = sites
         .cluster
         .folder()
@@ -506,6 +513,8 @@ async fn restored_owner_gets_back_what_its_backup_lacks() -> anyhow::Result<()> 
     sites.protect(SUCCESSOR).await?;
     let late = sites.create_key(OWNER, "alias/late", json!({})).await?;
     sites.call(OWNER, "DisableKey", on(&revoked)).await?;
+    sites.call(OWNER, "RevokeGrant", older_grant.named()).await?;
+    let newer_grant = grants::create(&sites, OWNER, &rotated, grants::ROOT).await?;
     sites.call(OWNER, "RotateKeyOnDemand", on(&rotated)).await?;
     sites
         .expect(OWNER, "ListKeyRotations", on(&rotated), "ON_DEMAND")
@@ -543,6 +552,7 @@ async fn restored_owner_gets_back_what_its_backup_lacks() -> anyhow::Result<()> 
         sites.send(OWNER, "Encrypt", &encrypt(&revoked)).await?["__type"],
         "DisabledException"
     );
+    grants::ensure_listed(&sites, OWNER, &rotated, &[&newer_grant]).await?;
     for request in ciphertexts {
         sites.call(OWNER, "Decrypt", request).await?;
     }
@@ -562,6 +572,7 @@ async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyh
     let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
     let blob = sites.call(OWNER, "Encrypt", encrypt(&key)).await?["CiphertextBlob"].take();
     let ciphertext = json!({"KeyId": "alias/app", "CiphertextBlob": blob});
+    let grant = grants::create(&sites, OWNER, &key, grants::ROOT).await?;
     sites
         .expect(STAND_IN, "Decrypt", ciphertext.clone(), "Plaintext")
         .await?;
@@ -596,6 +607,7 @@ async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyh
         .prints(&format!("-c {LOST} blocks remove {ACCOUNT}"), "")
         .await?;
     sites.expect(OWNER, "Decrypt", ciphertext, "Plaintext").await?;
+    sites.expect(OWNER, "ListGrants", on(&key), &grant.id).await?;
     sites
         .prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
         .await?;

@@ -88,8 +88,11 @@ pub(crate) async fn create_grant(
     let Reply::GrantCreated { id } = changed.reply else {
         return Err(KmsError::Internal("unexpected reply to CreateGrant".into()).into());
     };
+    let key = changed.allowed.name();
+    service.replication.await_grant(key, id, call.deadline).await;
+
     Ok(v1::CreateGrantResponse {
-        grant_token: token_of(&service.markers()?, &changed.allowed.name(), &id),
+        grant_token: token_of(&service.markers()?, &key, &id),
         grant_id: id.to_string(),
     })
 }

@@ -65,12 +65,15 @@ pub(super) fn token_of(markers: &Markers, key: &KeyName, id: &GrantId) -> String
     markers.sign(TOKENS, AccountId::FIRST, &format!("{key}/{id}"))
 }
 
-/// Verifies a grant token and returns its key and grant id.
-pub(super) fn parse_token(markers: &Markers, token: &str) -> Result<(KeyName, GrantId), OperationError> {
+/// Whether this region has issued a grant token.
+pub(super) fn is_own_token(markers: &Markers, token: &str) -> bool {
+    markers.verify(TOKENS, AccountId::FIRST, token).is_ok()
+}
+
+/// Returns the key and grant id that a token names, without verifying it.
+pub(super) fn parse_token(token: &str) -> Result<(KeyName, GrantId), OperationError> {
     let invalid = || OperationError::InvalidGrantToken;
-    let position = markers
-        .verify(TOKENS, AccountId::FIRST, token)
-        .map_err(|_| invalid())?;
+    let position = Markers::unverified_position(token).map_err(|_| invalid())?;
     let (key, id) = position.rsplit_once('/').ok_or_else(invalid)?;
     let parsed = key.parse().ok().zip(id.parse().ok());
     parsed.ok_or_else(invalid)

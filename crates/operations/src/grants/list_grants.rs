@@ -5,7 +5,6 @@ use itertools::Either;
 use kms_domain::vocabulary::GrantId;
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
-use kms_service::authorization::region_of;
 use kms_service::page::Listing;
 use kms_service::validation::{KeyForms, reject_service_member};
 use kms_service::{Call, Service};
@@ -29,7 +28,7 @@ pub(crate) async fn list_grants(
             let key = authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn)?;
             let state = key.state();
             let name = key.name();
-            let region = region_of(state)?;
+            let region = &key.arn().region;
 
             let grants = match wanted {
                 Some(id) => {

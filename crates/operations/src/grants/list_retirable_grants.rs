@@ -10,6 +10,7 @@ use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use kms_service::authorization::region_of;
 use kms_service::page::Listing;
+use kms_service::stand_in::check_has_grants;
 use kms_service::validation::{reject_service_member, text_within};
 use kms_service::{Call, Service};
 
@@ -37,7 +38,21 @@ pub(crate) async fn list_retirable_grants(
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
-            let region = region_of(state)?;
+            let addressed = call.context.addressed_region.as_ref();
+            let region = match addressed {
+                Some(addressed) => {
+                    check_has_grants(state, addressed, call.action)?;
+                    addressed
+                }
+                None => region_of(state)?,
+            };
+            // A partner's own callers cannot see its copies, and a stand-in shows nothing else.
+            let is_visible = |name: &KeyName| {
+                state.key(name).is_some_and(|key| match addressed {
+                    Some(_) => key.owner() == addressed,
+                    None => !state.is_partner_copy(key),
+                })
+            };
 
             let row = find_principal(state, arn).filter(|row| row.account == call.account());
             let account = Some(format!("arn:aws:iam::{}:root", call.account())).filter(|root| root == arn);
@@ -56,7 +71,9 @@ pub(crate) async fn list_retirable_grants(
 
             let page = service.page(
                 &listing,
-                state.grants_retirable_by(&named, after),
+                state
+                    .grants_retirable_by(&named, after)
+                    .filter(|grant| is_visible(&grant.key)),
                 |grant| format!("{}/{}", grant.key, grant.id),
                 |grant| entry(state, region, grant),
             )?;

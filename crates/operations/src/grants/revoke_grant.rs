@@ -15,7 +15,7 @@ pub(crate) async fn revoke_grant(
     request: v1::RevokeGrantRequest,
 ) -> Result<v1::RevokeGrantResponse, OperationError> {
     let id = grant_id(&request.grant_id)?;
-    service
+    let changed = service
         .change(
             call,
             &request,
@@ -27,5 +27,10 @@ pub(crate) async fn revoke_grant(
             },
         )
         .await?;
+
+    service
+        .replication
+        .await_grant(changed.allowed.name(), id, call.deadline)
+        .await;
     Ok(v1::RevokeGrantResponse {})
 }

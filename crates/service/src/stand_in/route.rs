@@ -28,7 +28,10 @@ pub enum Route {
 
 /// Whether the operation takes access away, and any copy of a key can pass that on to the others.
 const fn revokes_at_any_copy(operation: Operation) -> bool {
-    matches!(operation, Operation::DisableKey)
+    matches!(
+        operation,
+        Operation::DisableKey | Operation::RevokeGrant | Operation::RetireGrant
+    )
 }
 
 /// Whether the operation reads or changes only what the copies of a linked key share.
@@ -54,6 +57,11 @@ pub const fn manages_linked_key(operation: Operation) -> bool {
             | Operation::EnableKeyRotation
             | Operation::DisableKeyRotation
             | Operation::RotateKeyOnDemand
+            | Operation::CreateGrant
+            | Operation::ListGrants
+            | Operation::ListRetirableGrants
+            | Operation::RevokeGrant
+            | Operation::RetireGrant
     )
 }
 

@@ -3,12 +3,14 @@
 
 use super::access::credentials_of;
 use super::expected::{array, assert_contains, assert_same_entries, keyed_by, object, same, text};
-use super::{EAST, Store, admissions, audit, kmip};
+use super::{EAST, Store, WEST, admissions, audit, kmip};
+use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kms_harness::aws_client::AwsClient;
-use kms_harness::calls::kmsctl_json;
+use kms_harness::calls::{SETTLED, kmsctl_json};
 use kms_harness::cluster::Cluster;
+use kms_harness::wait::until;
 use serde_json::{Value, json};
 
 /// Checks what a backup of the region also contains.
@@ -51,6 +53,8 @@ pub(super) async fn check(cluster: &Cluster, store: &Store, expected: &Value) ->
         }
     }
 
+    check_converted_grant(cluster, store, expected).await?;
+
     for (key, protection) in object(&expected["protections"])? {
         let shown = kmsctl_json(cluster, EAST, &["keys", "describe", key])?;
         same(key, protection, &shown["KeyMetadata"]["OutageProtection"])?;
@@ -61,6 +65,23 @@ pub(super) async fn check(cluster: &Cluster, store: &Store, expected: &Value) ->
         .iter()
         .map(|history| (text(&history["Incarnation"]), history["Relation"].clone()));
     same("histories", &expected["histories"], &relations.collect())
+}
+
+/// The release kept a protected key's grant in its owner. The partner serves the grantee after the upgrade.
+async fn check_converted_grant(cluster: &Cluster, store: &Store, expected: &Value) -> anyhow::Result<()> {
+    let calls = array(&expected["calls"])?;
+    let of_grantee = calls.iter().find(|call| call["who"] == "grantee");
+    let mut call = of_grantee.context("the store has no call of a grantee")?.clone();
+    call["at"] = WEST.into();
+
+    until("the copy of the grant", SETTLED, || async {
+        let shown = kmsctl_json(cluster, EAST, &["keys", "describe", &text(&call["key"])])?;
+        let protection = &shown["KeyMetadata"]["OutageProtection"];
+        anyhow::ensure!(protection == "protected", "{protection}");
+        Ok(())
+    })
+    .await?;
+    check_call(cluster, store, &call).await
 }
 
 /// Repeats a Decrypt that is signed for one region, and sent to that region or to its stand-in.

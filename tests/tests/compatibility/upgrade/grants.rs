@@ -1,0 +1,60 @@
+//! An upgraded owner of protected keys has a partner that still runs release 0.5.0.
+
+use super::{EAST, WEST, released_binary, restart_with_binary, unpack};
+use anyhow::{Context, ensure};
+use kms_harness::aws_client::{AwsClient, signer};
+use kms_harness::calls::{SETTLED, kmsctl_json, new_user};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::failover::pair_as_stand_ins;
+use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use serde_json::json;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn grants_reach_a_partner_of_release_5ec3c94d_after_its_upgrade() -> anyhow::Result<()> {
+    let Some(packed) = released_binary("5ec3c94d") else {
+        return Ok(());
+    };
+    let cluster = TestCluster::make("old_partner_grants", &[EAST, WEST], 1, |_| ()).await?;
+    let old = cluster.folder().join("released-kmsd");
+    let west = NodeName::new(WEST, 1);
+    unpack(&packed, &old)?;
+    pair_as_stand_ins(&cluster)?;
+    cluster.node(&west).start(&old, &[])?;
+    cluster.bring_up().await?;
+
+    let at_owner = |line: &str| kmsctl_json(&cluster, EAST, &Vec::from_iter(line.split(' ')));
+    cluster.create_administrator_at_home(ACCOUNT).await?;
+    until("the council", SETTLED, || async { at_owner("council form") }).await?;
+    until("protection", SETTLED, || async {
+        at_owner(&format!("accounts protect {ACCOUNT}"))
+    })
+    .await?;
+    let grantee = signer(new_user(&cluster, EAST, "volumes")?);
+    let created = at_owner("keys create")?;
+    let key = created["KeyMetadata"]["Arn"].as_str().context("no ARN")?;
+    at_owner(&format!(
+        "grants create {key} --to arn:aws:iam::{ACCOUNT}:user/volumes --operation Encrypt"
+    ))?;
+
+    let has_settled = async |protection: &str| {
+        let shown = at_owner(&format!("keys describe {key}"))?;
+        ensure!(shown["KeyMetadata"]["OutageProtection"] == protection, "{shown}");
+        let replication = at_owner("replication status")?;
+        ensure!(replication["Peers"][0]["OutboxDepth"] == 0, "{replication}");
+        Ok(())
+    };
+    until("an empty outbox", SETTLED, || has_settled("grants")).await?;
+
+    restart_with_binary(&cluster, &west, &cluster.binaries().kmsd).await?;
+    cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
+    until("the copy of the grant", SETTLED, || has_settled("protected")).await?;
+
+    let stand_in = AwsClient::new(&cluster, WEST, 0)?.signing_for(EAST);
+    let request = json!({"KeyId": key, "Plaintext": "eA=="});
+    let response = stand_in.kms(&grantee, "Encrypt", &request).await?;
+    assert_eq!(response["KeyId"], key, "{response}");
+    cluster.passed();
+    Ok(())
+}
