@@ -1,7 +1,7 @@
 //! Tests what `kmsctl status` claims when it reports no problem.
 
 use super::application::{Caller, Message};
-use super::installation::{SITES, WITNESS};
+use super::installation::{SITES, WITNESS, balancer_port};
 use super::operator::Operator;
 use super::plan::{Delay, Step};
 use super::status::{Covered, await_ok};
@@ -99,7 +99,7 @@ async fn try_revoked_credentials(operator: &Operator) -> anyhow::Result<usize> {
     Ok(operator.revoked.len() * nodes.len())
 }
 
-/// Kills one region while the callers of both sites use their keys. Returns the number of calls.
+/// Kills one region while the callers of both sites, with policies and with grants, use their keys. Returns the number of calls.
 async fn lose_region(operator: &mut Operator, covered: Covered) -> anyhow::Result<usize> {
     // The loss of the witness is the least likely to matter.
     let lost = [SITES[0], SITES[0], SITES[1], SITES[1], WITNESS][operator.random.random_range(0..5)];
@@ -111,7 +111,18 @@ async fn lose_region(operator: &mut Operator, covered: Covered) -> anyhow::Resul
         operator.journal.note(&format!("claim: killing {lost}"));
         tokio::task::block_in_place(|| cluster.kill_all(&cluster.nodes_of(lost)))
     };
-    let use_keys = async |site| use_keys(&operator.application.caller(site)?, site, &messages).await;
+
+    let application = &operator.application;
+    let grantee = operator.grantee.as_ref().context("there is no grantee")?;
+    let use_keys = async |site| {
+        let by_policy = application.caller(site)?;
+        let by_grant = application.caller_at(balancer_port(site), site, &grantee.credentials)?;
+        let (first, second) = tokio::try_join!(
+            Box::pin(use_keys(&by_policy, site, &messages)),
+            Box::pin(use_keys(&by_grant, site, &grantee.messages)),
+        )?;
+        anyhow::Ok(first + second)
+    };
     let ((), first, second) = tokio::try_join!(kill, use_keys(SITES[0]), use_keys(SITES[1]))
         .with_context(|| format!("without {lost}"))?;
     Ok(first + second)

@@ -31,6 +31,13 @@ pub(super) struct Credential {
     pub(super) revocation: String,
 }
 
+/// A caller whose only permissions are grants that are never revoked.
+pub(super) struct Grantee {
+    pub(super) credentials: Credentials,
+    /// A message under each of the granted keys.
+    pub(super) messages: Vec<Message>,
+}
+
 enum Secret {
     Operator(CertificateFiles),
     KmipClient(CertificateFiles),
@@ -123,11 +130,7 @@ impl Operator {
             revocation,
         };
         let cluster = self.installation.cluster();
-        // A grant is regional. The other credentials also work at the partner.
-        let sites = SITES
-            .iter()
-            .filter(|site| step.task != Task::RevokeGrant || **site == step.region);
-        for node in sites.flat_map(|site| cluster.nodes_of(site)) {
+        for node in SITES.iter().flat_map(|site| cluster.nodes_of(site)) {
             let what = format!("{node} to accept {}", credential.name);
             until(&what, SETTLED, || {
                 credential.try_at(&cluster, &node, &self.application)
@@ -164,16 +167,52 @@ impl Operator {
         Ok(CertificateFiles::in_folder(&own, "kmip"))
     }
 
+    /// Creates a user without permissions. Returns its ARN and an access key.
+    async fn add_user(&mut self, region: &str, name: &str) -> anyhow::Result<(String, Credentials)> {
+        let iam = |operation| format!("kmsctl -c {region} iam {operation} UserName={name}");
+        let user = self.terminal.json(&iam("CreateUser")).await?;
+        let created = self.terminal.json(&iam("CreateAccessKey")).await?;
+
+        let id = text(&created["AccessKey"]["AccessKeyId"])?;
+        let secret = text(&created["AccessKey"]["SecretAccessKey"])?;
+        Ok((
+            text(&user["User"]["Arn"])?.to_owned(),
+            Credentials::from_keys(id, secret, None),
+        ))
+    }
+
+    /// Lets a user encrypt and decrypt under the key of a message. Returns the grant's id.
+    async fn add_grant(&mut self, message: &Message, user: &str) -> anyhow::Result<String> {
+        let caller = self.application.caller(message.owner)?;
+        // The name makes a repeated request return the same grant.
+        let request = json!({
+            "KeyId": message.key, "GranteePrincipal": user, "Operations": ["Encrypt", "Decrypt"], "Name": "chaos",
+        });
+        let grant = until("a grant", SETTLED, || caller.call("CreateGrant", request.clone())).await?;
+        Ok(text(&grant["GrantId"])?.to_owned())
+    }
+
+    /// Creates a user who depends on grants, for the keys of the messages that the application has so far.
+    pub(super) async fn add_grantee(&mut self) -> anyhow::Result<Grantee> {
+        let (user, credentials) = self.add_user(self.home, "grantee").await?;
+        let messages = self.application.messages().clone();
+        for message in &messages {
+            self.add_grant(message, &user).await?;
+        }
+        Ok(Grantee {
+            credentials,
+            messages,
+        })
+    }
+
     /// Creates a user who may decrypt a message under a new key. Returns the command that ends that.
     async fn add_caller(&mut self, step: &Step, name: &str) -> anyhow::Result<(Secret, String)> {
         let caller = self.application.caller(step.region)?;
         let message = until("a new key", SETTLED, || caller.encrypt_under_new_key()).await?;
         let kmsctl = format!("kmsctl -c {}", step.region);
         let iam = |operation| format!("{kmsctl} iam {operation} UserName={name}");
-        let user = self.terminal.json(&iam("CreateUser")).await?;
-        let created = self.terminal.json(&iam("CreateAccessKey")).await?;
-        let id = text(&created["AccessKey"]["AccessKeyId"])?;
-        let credentials = Credentials::from_keys(id, text(&created["AccessKey"]["SecretAccessKey"])?, None);
+        let (user, credentials) = self.add_user(step.region, name).await?;
+        let id = credentials.access_key_id();
 
         let revocation = match step.task {
             Task::BlockAccessKey => format!("{kmsctl} blocks add {id} --all-regions --reason leaked"),
@@ -181,13 +220,8 @@ impl Operator {
             Task::DeletePolicy => iam("DeleteUserPolicy") + " PolicyName=decrypt",
             Task::DisableKey => format!("{kmsctl} keys disable {}", message.key),
             Task::RevokeGrant => {
-                let request = json!({ "KeyId": message.key, "GranteePrincipal": user["User"]["Arn"], "Operations": ["Decrypt"], "Name": name });
-                let grant = until("a grant", SETTLED, || caller.call("CreateGrant", request.clone())).await?;
-                format!(
-                    "{kmsctl} grants revoke {} {}",
-                    message.key,
-                    text(&grant["GrantId"])?
-                )
+                let grant = self.add_grant(&message, &user).await?;
+                format!("{kmsctl} grants revoke {} {grant}", message.key)
             }
             task => bail!("{task:?} revokes no caller"),
         };

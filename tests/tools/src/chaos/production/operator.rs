@@ -1,7 +1,7 @@
 //! The operator's tasks, as the manual describes them, and the operator's mistakes.
 
 use super::application::Application;
-use super::credentials::{Credential, kmip_ca};
+use super::credentials::{Credential, Grantee, kmip_ca};
 use super::installation::{APPLY, BACKUPS, Installation, SETUP, SITES, link_credentials, other_site};
 use super::journal::Journal;
 use super::plan::{Delay, Step, Task};
@@ -40,6 +40,8 @@ pub(super) struct Operator {
     pub(super) application: Arc<Application>,
     /// `None` until the set-up is complete.
     pub(super) kmip: Option<Arc<KmipLoad>>,
+    /// `None` until the set-up is complete.
+    pub(super) grantee: Option<Grantee>,
     /// The account's home region.
     pub(super) home: &'static str,
     /// The credentials whose revocation was acknowledged.
@@ -82,6 +84,7 @@ impl Operator {
             journal: journal.clone(),
             random: SmallRng::seed_from_u64(seed),
             kmip: None,
+            grantee: None,
             home: SITES[0],
             revoked: Vec::new(),
             names: 0,
@@ -91,6 +94,7 @@ impl Operator {
             let message = until("the first key", SETTLED, || caller.encrypt_under_new_key()).await?;
             operator.application.messages().push(message);
         }
+        operator.grantee = Some(operator.add_grantee().await?);
         let files = operator.add_kmip_client("orders", "database").await?;
         let (kmip, mut tasks) = KmipLoad::start_as(kmip_ca(&cluster), files, seed, history, &roster).await?;
         operator.kmip = Some(kmip);
