@@ -11,6 +11,7 @@ pub mod ceilings;
 pub mod decisions;
 pub mod drain;
 pub mod echo;
+pub mod grants;
 pub mod growth;
 mod grpc;
 pub mod hsm;

@@ -16,8 +16,8 @@ use kms_test_tools::bench::run::{Settings, report, run};
 use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
-    against, audit, backup, decisions, drain, growth, hsm, http, isolation, kmip, partitions, profile,
-    protection, readiness, recovery, rotation, runs, sizing, steady, threads, timing, vault,
+    against, audit, backup, decisions, drain, grants, growth, hsm, http, isolation, kmip, partitions,
+    profile, protection, readiness, recovery, rotation, runs, sizing, steady, threads, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -127,6 +127,8 @@ enum Part {
     Rotation,
     /// Convert `--keys` keys of a protected account, and compare Encrypt and CreateKey with an unprotected one.
     Protection,
+    /// Compare a change to one of 50,000 grants of a protected key with a change to one of 500.
+    Grants,
     /// Check the time limits for recovering from a killed leader, a lost quorum, a broken seal, a full disk and a
     /// lost region. The full disk needs root.
     Recovery,
@@ -332,7 +334,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         return Ok(None);
     }
     let (regions, nodes) = match arguments.part {
-        Some(Part::Protection) => (&REGIONS[..2], 1),
+        Some(Part::Protection | Part::Grants) => (&REGIONS[..2], 1),
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
         Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Threads | Part::Vault) => {
             (&REGIONS[..1], 3)
@@ -345,7 +347,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     for node in cluster.nodes() {
         cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
     }
-    if let Some(Part::Protection) = arguments.part {
+    if let Some(Part::Protection | Part::Grants) = arguments.part {
         kms_harness::failover::pair_as_stand_ins(&cluster)?;
     }
     let mut tokens = None;
@@ -378,6 +380,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
             }
             Some(Part::Isolation) => isolation::measure(&cluster, &leader, settings).await?,
             Some(Part::Protection) => protection::measure(&cluster, &leader, settings).await?,
+            Some(Part::Grants) => grants::measure(&cluster, &leader, settings).await?,
             Some(Part::Rotation) => rotation::measure(&cluster, &leader, settings).await?,
             Some(Part::Threads) => threads::measure(&cluster, &leader, settings).await?,
             Some(Part::Drain) => {
