@@ -1,5 +1,6 @@
 //! Finds the parts of a valid policy that cannot have the effect that their author expects.
 
+mod lockout;
 mod resources;
 
 use crate::arn::{self, ArnPattern, may_equal};
@@ -67,6 +68,19 @@ pub enum Problem {
     Version,
 }
 
+/// How a problem changes access, from the most serious to the least.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// The policy may allow more than its author expects.
+    Widens,
+    /// Ordinary callers cannot use the key, or cannot repair its policy.
+    LocksOut,
+    /// The policy may allow less than its author expects.
+    Narrows,
+    /// Only AWS's own services, or actions that do not exist, are affected.
+    Harmless,
+}
+
 /// One problem in a policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
@@ -78,8 +92,8 @@ pub struct Finding {
     pub problem: Problem,
     /// The cause and its consequence.
     pub message: String,
-    /// Whether the policy may allow more than its author expects.
-    pub widens_access: bool,
+    /// How the problem changes access.
+    pub impact: Impact,
 }
 
 impl Problem {
@@ -103,7 +117,7 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
         sid: None,
         problem: Problem::Rejected,
         message,
-        widens_access: false,
+        impact: Impact::Narrows,
     };
     let (document, json) = match (Document::parse(text, kind), Json::parse(text)) {
         (Ok(document), Ok(json)) => (document, json),
@@ -123,7 +137,9 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
     });
 
     let statements = document.all_statements().iter().zip(json.member("Statement"));
-    let findings = statements.enumerate().flat_map(|(index, (compiled, json))| {
+    let mut findings = Vec::from_iter(open_provider);
+    let mut has_effective_allow = false;
+    for (index, (compiled, json)) in statements.enumerate() {
         let mut checker = Checker {
             compiled,
             json,
@@ -131,28 +147,43 @@ pub fn check(text: &str, kind: Kind, key_arn: Option<&str>, environment: &dyn En
             key_arn,
             environment,
             found: Vec::new(),
+            never_matches: false,
         };
         if document.version() != VERSION_WITH_VARIABLES {
             checker.check_literal_variables();
         }
         checker.run();
-        checker
-            .found
-            .into_iter()
-            .map(move |(problem, message, widens_access)| Finding {
-                widens_access,
-                statement: Some(index),
-                sid: compiled.sid.clone(),
-                problem,
-                message,
-            })
-    });
 
-    open_provider
-        .into_iter()
-        .chain(findings)
-        .take(FINDINGS_MAX)
-        .collect()
+        has_effective_allow |=
+            compiled.effect == Effect::Allow && !checker.never_matches && !checker.allows_only_services();
+        findings.extend(
+            checker
+                .found
+                .into_iter()
+                .map(|(problem, message, impact)| Finding {
+                    statement: Some(index),
+                    sid: compiled.sid.clone(),
+                    problem,
+                    message,
+                    impact,
+                }),
+        );
+        if findings.len() >= FINDINGS_MAX {
+            findings.truncate(FINDINGS_MAX);
+            return findings;
+        }
+    }
+
+    // Nothing but its own policy can give access to a key.
+    if kind == Kind::Key && !has_effective_allow {
+        for finding in findings
+            .iter_mut()
+            .filter(|finding| finding.problem == Problem::Condition)
+        {
+            finding.impact = finding.impact.min(Impact::LocksOut);
+        }
+    }
+    findings
 }
 
 /// Checks one statement.
@@ -162,7 +193,9 @@ struct Checker<'a> {
     kind: Kind,
     key_arn: Option<&'a str>,
     environment: &'a dyn Environment,
-    found: Vec<(Problem, String, bool)>,
+    found: Vec<(Problem, String, Impact)>,
+    /// Whether one of the statement's conditions is always false.
+    never_matches: bool,
 }
 
 impl<'a> Checker<'a> {
@@ -180,7 +213,19 @@ impl<'a> Checker<'a> {
     }
 
     fn report(&mut self, problem: Problem, message: String) {
-        self.found.push((problem, message, false));
+        let impact = if problem == Problem::Action || self.allows_only_services() {
+            Impact::Harmless
+        } else {
+            Impact::Narrows
+        };
+        self.found.push((problem, message, impact));
+    }
+
+    fn allows_only_services(&self) -> bool {
+        let is_service = |name: &PrincipalName| matches!(name, PrincipalName::Service(_));
+        let principals = self.compiled.principals.as_ref();
+        self.compiled.effect == Effect::Allow
+            && principals.is_some_and(|principals| principals.names.iter().all(is_service))
     }
 
     /// Reports the first resource or condition value that looks as if it had a variable.
@@ -276,10 +321,7 @@ impl<'a> Checker<'a> {
     }
 
     fn check_conditions(&mut self, actions: &[&str]) {
-        let is_service = |name: &PrincipalName| matches!(name, PrincipalName::Service(_));
-        let principals = self.compiled.principals.as_ref();
-        let allows_only_services = self.compiled.effect == Effect::Allow
-            && principals.is_some_and(|principals| principals.names.iter().all(is_service));
+        let allows_only_services = self.allows_only_services();
         let values_of = |key: &str| {
             if allows_only_services && ON_BEHALF_KEYS.contains(&key) {
                 KeyValues::Absent("is absent when a service calls in its own name")
@@ -289,27 +331,48 @@ impl<'a> Checker<'a> {
         };
 
         let conditions = &self.compiled.conditions;
-        let constant = conditions
-            .iter()
-            .filter_map(|condition| self.constant_condition(condition, values_of(condition.key())));
-        let mut messages: Vec<(String, bool)> = constant.collect();
+        let mut messages = Vec::new();
+        let mut never_matches = false;
+        for condition in conditions {
+            if let Some((message, holds)) = self.constant_condition(condition, values_of(condition.key())) {
+                never_matches |= !holds;
+                messages.push((message, self.impact_of_constant(condition, holds, actions)));
+            }
+        }
 
         let is_variable = |key: &&str| conditions.iter().all(|condition| condition.key() != *key);
         for key in self.compiled.keys().filter(is_variable) {
             if let KeyValues::Absent(why) = values_of(key) {
-                messages.push((format!("the variable {} {why}", quoted(key)), true));
+                messages.push((format!("the variable {} {why}", quoted(key)), Impact::Widens));
             }
         }
         messages.dedup();
 
         for arn in self.condition_arns() {
             if let Some(defect) = ArnPattern::of(arn).and_then(|arn| arn.defect()) {
-                messages.push((format!("{} {defect}", quoted(arn)), false));
+                messages.push((format!("{} {defect}", quoted(arn)), Impact::Narrows));
             }
         }
 
-        for (message, widens_access) in messages {
-            self.found.push((Problem::Condition, message, widens_access));
+        self.never_matches = never_matches;
+        for (message, impact) in messages {
+            self.found.push((Problem::Condition, message, impact));
+        }
+    }
+
+    /// The impact of a condition that `holds` for every request, or for none.
+    fn impact_of_constant(&self, condition: &Condition, holds: bool, actions: &[&str]) -> Impact {
+        let key = condition.key();
+        let concerns_services = self.allows_only_services()
+            || ON_BEHALF_KEYS.contains(&key)
+            || key == "kms:grantisforawsresource";
+        let locks_out = |key_arn| lockout::denies_everyone(self.compiled, actions, key_arn);
+
+        match (self.compiled.effect, holds) {
+            (Effect::Allow, true) | (Effect::Deny, false) => Impact::Widens,
+            (Effect::Allow, false) if concerns_services => Impact::Harmless,
+            (Effect::Deny, true) if self.key_arn.is_some_and(locks_out) => Impact::LocksOut,
+            _ => Impact::Narrows,
         }
     }
 
@@ -332,7 +395,7 @@ impl<'a> Checker<'a> {
         of_arns.map(|(_, value)| value).collect()
     }
 
-    /// Describes a condition that has the same result for every request, and returns whether that result widens access.
+    /// Describes a condition that has the same result for every request, and returns that result.
     fn constant_condition(&self, condition: &Condition, values: KeyValues) -> Option<(String, bool)> {
         let holds_for = |fact: &Fact<'_>| condition.holds(&mut Context::new(fact)).ok();
         let if_absent = holds_for(&Fact::Absent)?;
@@ -355,10 +418,9 @@ impl<'a> Checker<'a> {
             (_, Effect::Allow) => "the Allow never matches",
             (_, Effect::Deny) => "the Deny never matches",
         };
-        let widens_access = (if_absent == Truth::True) == (self.compiled.effect == Effect::Allow);
         Some((
             format!("{} {why}, so {consequence}", quoted(condition.key())),
-            widens_access,
+            if_absent == Truth::True,
         ))
     }
 }

@@ -37,7 +37,7 @@ mod tests;
 mod web_identity;
 mod wildcard;
 
-pub use check::{Environment, FINDINGS_MAX, Finding, KeyValues, Problem, check};
+pub use check::{Environment, FINDINGS_MAX, Finding, Impact, KeyValues, Problem, check};
 pub use decide::decide;
 pub use decision::{Decision, Layer, Reason, Statement};
 pub use document::{Document, Kind, counted_length};

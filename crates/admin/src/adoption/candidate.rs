@@ -12,7 +12,7 @@ use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{AccountId, Incarnation, KeyArn, KeyOrigin, KeySpec, MaterialId, RegionName};
 use kms_platform::errors::OperationError;
-use kms_policy::{FINDINGS_MAX, Finding, Kind, Problem};
+use kms_policy::{FINDINGS_MAX, Finding, Impact, Kind, Problem};
 use kms_proto::admin::v1;
 use kms_service::policies::{SubmittedPolicy, stored_or_default};
 use std::collections::{BTreeMap, BTreeSet};
@@ -195,7 +195,7 @@ impl Candidate<'_> {
             .check(&self.key.policy, Kind::Key, Some(&self.key.arn));
         // The checker stops at its limit, and what it has not reported might widen access.
         let is_fatal = |finding: &&Finding| {
-            finding.widens_access
+            matches!(finding.impact, Impact::Widens | Impact::LocksOut)
                 || findings.len() >= FINDINGS_MAX
                 || (stored.is_err() && finding.problem == Problem::Principal)
         };

@@ -1,6 +1,6 @@
 //! Tests the findings for policies that are valid but cannot have their apparent effect.
 
-use crate::{Environment, FINDINGS_MAX, Finding, KeyValues, Kind, PrincipalName, Problem, check};
+use crate::{Environment, FINDINGS_MAX, Finding, Impact, KeyValues, Kind, PrincipalName, Problem, check};
 
 const KEY_ARN: &str = "arn:aws:kms:us-east-1:111122223333:key/5a5a5a5a-5a5a-5a5a-5a5a-5a5a5a5a5a5a";
 const ALLOW: &str = r#""Effect":"Allow","Action":"kms:Encrypt","Resource":"*""#;
@@ -201,10 +201,61 @@ fn constant_conditions_are_reported_with_their_effect_on_access() {
         ));
         assert_finding(&text, Kind::Identity, Problem::Condition, expected);
         assert_eq!(
-            findings(&text, Kind::Identity)[0].widens_access,
+            findings(&text, Kind::Identity)[0].impact == Impact::Widens,
             widens_access,
             "{text}"
         );
+    }
+}
+
+#[test]
+fn only_a_condition_that_stops_every_ordinary_caller_is_a_lockout() {
+    let outside = r#""StringNotEquals":{"aws:PrincipalOrgID":"o-1"}"#;
+    let inside = r#""StringEquals":{"aws:PrincipalOrgID":"o-1"}"#;
+    let statement = |effect: &str, principal: &str, action: &str, condition: &str| {
+        format!(
+            r#""Effect":"{effect}","Principal":{principal},"Action":"{action}","Resource":"*","Condition":{{{condition}}}"#
+        )
+    };
+    let beside_allow = |other: String| policy(&format!(r#"{ALLOW},"Principal":"*"}},{{{other}"#));
+    let deny_all =
+        |more: &str| beside_allow(statement("Deny", r#""*""#, "kms:*", &format!("{outside}{more}")));
+    let clerk = r#"{"AWS":"arn:aws:iam::111122223333:user/clerk"}"#;
+    let service = r#"{"Service":"logs.amazonaws.com"}"#;
+
+    for (text, expected) in [
+        (deny_all(""), Impact::LocksOut),
+        (
+            deny_all(r#","Bool":{"aws:PrincipalIsAWSService":"false"}"#),
+            Impact::LocksOut,
+        ),
+        (
+            deny_all(r#","StringNotLike":{"aws:PrincipalAccount":"111122223333"}"#),
+            Impact::Narrows,
+        ),
+        (
+            beside_allow(statement("Deny", clerk, "kms:*", outside)),
+            Impact::Narrows,
+        ),
+        (
+            beside_allow(statement("Deny", r#""*""#, "kms:CreateAlias", outside)),
+            Impact::Narrows,
+        ),
+        (
+            policy(&statement("Allow", r#""*""#, "kms:*", inside)),
+            Impact::LocksOut,
+        ),
+        (
+            beside_allow(statement("Allow", r#""*""#, "kms:*", inside)),
+            Impact::Narrows,
+        ),
+        (
+            beside_allow(statement("Allow", service, "kms:*", inside)),
+            Impact::Harmless,
+        ),
+    ] {
+        let impacts = Vec::from_iter(findings(&text, Kind::Key).iter().map(|finding| finding.impact));
+        assert_eq!(impacts, [expected], "{text}");
     }
 }
 
