@@ -12,6 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 use crate::{Credentials, Error, Result, read_aws_credentials};
 use base64ct::{Base64, Encoding};
 use kms_text::printable;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,6 +34,14 @@ struct Request<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     ciphertext_blob: Option<&'a str>,
     encryption_context: BTreeMap<&'a str, String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DryRunRequest<'a> {
+    key_id: &'a str,
+    dry_run: bool,
+    dry_run_modifiers: [&'a str; 1],
 }
 
 #[derive(Deserialize)]
@@ -96,6 +105,28 @@ impl KmsApi {
             key_arn: response.key_id,
             plaintext: Zeroizing::new(plaintext),
         })
+    }
+
+    /// Checks that Decrypt is allowed with a key, by a dry run that needs no ciphertext.
+    ///
+    /// # Errors
+    /// As [`KmsApi::call`], unless the KMS confirms that the call would have succeeded.
+    pub async fn check_decrypt(
+        &self,
+        credentials: Credentials,
+        key_id: &str,
+        timeout: Duration,
+    ) -> Result<()> {
+        let request = DryRunRequest {
+            key_id,
+            dry_run: true,
+            dry_run_modifiers: ["IGNORE_CIPHERTEXT"],
+        };
+        match self.call(credentials, "Decrypt", &request, timeout).await {
+            Err(Error::Rejected { exception, .. }) if exception == "DryRunOperationException" => Ok(()),
+            Err(error) => Err(error),
+            Ok(IgnoredAny) => Err(call::malformed("Decrypt")),
+        }
     }
 }
 

@@ -1,7 +1,12 @@
 //! The client of a previous KMS, which it only asks to decrypt. Nothing here authorizes a call.
 
+mod key_checks;
+
+pub use key_checks::KeyAccess;
+
 use crate::config::{Config, PreviousKmsSection};
 use crate::errors::OperationError;
+use key_checks::KeyChecks;
 use kms_client::{Credentials, Error, KmsApi, read_aws_credentials};
 use kms_crypto::SecretBytes;
 use kms_domain::KmsError;
@@ -18,9 +23,15 @@ const CALLS_AT_ONCE_MAX: usize = 128;
 /// The time between probes, which the service may bill and log. After a failure they are more frequent.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// How long status reports a rejected call. A probe uses no key, so it cannot show that a permission is back.
-const REJECTION_REPORTED_FOR: Duration = Duration::from_secs(300);
 const INVALID_CIPHERTEXT: &str = "InvalidCiphertextException";
+/// The exceptions with which a working service refuses one key. Any caller can cause them with a stray ciphertext.
+const KEY_REFUSALS: [&str; 5] = [
+    "AccessDeniedException",
+    "DisabledException",
+    "InvalidKeyUsageException",
+    "KMSInvalidStateException",
+    "NotFoundException",
+];
 
 /// The previous KMS of one account in one region.
 pub struct PreviousKms {
@@ -39,7 +50,7 @@ struct Health {
     outage: Option<String>,
     /// The number of calls that have set `outage`.
     failed_calls: u64,
-    rejection: Option<(Instant, String)>,
+    keys: KeyChecks,
 }
 
 /// A plaintext that no caller may receive until it is authorized for the key.
@@ -73,7 +84,7 @@ impl PreviousKms {
                     health: Mutex::new(Health {
                         outage: Some("it has not responded yet".to_owned()),
                         failed_calls: 0,
-                        rejection: None,
+                        keys: KeyChecks::default(),
                     }),
                 }))
             })
@@ -83,7 +94,7 @@ impl PreviousKms {
     /// Decrypts a ciphertext, with `key` if the caller has named one.
     ///
     /// # Errors
-    /// The service's verdict on the ciphertext, or else a retryable error.
+    /// The service's verdict on the ciphertext or its key, or else a retryable error.
     pub async fn decrypt(
         &self,
         key: Option<&KeyArn>,
@@ -133,17 +144,14 @@ impl PreviousKms {
         }
     }
 
-    /// Describes the current or a recent failure, for operators.
+    /// Describes an outage, or else the keys that the service refuses, for operators.
     pub fn problem(&self) -> Option<String> {
         let health = self.health();
-        match (&health.outage, &health.rejection) {
-            (Some(cause), _) => Some(format!("the previous KMS of account {self} is unusable: {cause}")),
-            (None, Some((at, cause))) if at.elapsed() < REJECTION_REPORTED_FOR => Some(format!(
-                "the previous KMS of account {self} rejected a call {} s ago: {cause}",
-                at.elapsed().as_secs()
-            )),
-            _ => None,
+        if let Some(cause) = &health.outage {
+            return Some(format!("the previous KMS of account {self} is unusable: {cause}"));
         }
+        let refusals = health.keys.describe_refusals()?;
+        Some(format!("the previous KMS of account {self} refuses {refusals}"))
     }
 
     /// Reads the credentials, which another program may renew.
@@ -184,20 +192,29 @@ impl PreviousKms {
             Error::Rejected { exception, .. } if exception == "IncorrectKeyException" => {
                 return KmsError::IncorrectKey.into();
             }
+            Error::Rejected { exception, .. } if KEY_REFUSALS.contains(&exception.as_str()) => {
+                tracing::info!(account = %self.account, %error, "the previous KMS refused a ciphertext");
+                self.health().keys.record_refused_call();
+                return KmsError::AccessDenied(format!(
+                    "The previous KMS refused this ciphertext with {exception}. If it belongs to an adopted key, an \
+                     operator must run `kmsctl status`."
+                ))
+                .into();
+            }
+            Error::Rejected { exception, .. } if exception == "ValidationException" => {
+                return KmsError::Validation(
+                    "The previous KMS rejected this ciphertext or its context.".into(),
+                )
+                .into();
+            }
             Error::Rejected { exception, .. } => format!("responded to this node with {exception}"),
             _ => "cannot be reached".to_owned(),
         };
+
         tracing::warn!(account = %self.account, %error, "a call to the previous KMS failed");
         let mut health = self.health();
-        match error {
-            Error::Rejected {
-                is_temporary: false, ..
-            } => health.rejection = Some((Instant::now(), error.to_string())),
-            _ => {
-                health.outage = Some(error.to_string());
-                health.failed_calls += 1;
-            }
-        }
+        health.outage = Some(error.to_string());
+        health.failed_calls += 1;
         KmsError::DependencyTimeout(format!("Only the previous KMS can decrypt this ciphertext, and it {cause}. Try again; if this lasts, an operator must run `kmsctl status`.")).into()
     }
 
