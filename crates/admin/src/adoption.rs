@@ -1,15 +1,13 @@
-//! AdoptKeys and ListAdoptedKeys.
+//! AdoptKeys.
 
 mod candidate;
+mod read_through;
 
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
-use crate::convert::time;
-use crate::identities::Page;
 use candidate::{Candidate, Verdict};
 use kms_authz::{Authorized, Context, PolicyChecker};
 use kms_domain::feature_level::ADOPTION_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
-use kms_domain::model::adoption::Adoption;
 use kms_domain::model::command::AdoptKey;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{KeyArn, RegionName};
@@ -26,6 +24,15 @@ use tokio::time::Instant;
 
 fn invalid(text: impl Into<String>) -> OperationError {
     KmsError::Validation(text.into()).into()
+}
+
+fn check_level(state: &State, level: u32, feature: &str) -> Result<(), KmsError> {
+    if state.has_level(level) {
+        return Ok(());
+    }
+    Err(KmsError::UnsupportedOperation(format!(
+        "{feature} needs feature level {level}: upgrade all nodes, and run `kmsctl region raise-feature-level`"
+    )))
 }
 
 /// Returns the digest of all the requests that one approval covers, after checking that this is one of them.
@@ -92,7 +99,12 @@ impl AdminCall {
                         self.propose_adoption(&command).await?;
                         adopted.push(command.key.name);
                     }
-                    response.warnings.extend(warnings.into_iter().map(remark));
+                    for warning in warnings {
+                        if warning.is_harmless && !response.harmless_reasons.contains(&warning.reason) {
+                            response.harmless_reasons.push(warning.reason.clone());
+                        }
+                        response.warnings.push(remark(warning.reason));
+                    }
                     response.adopted_key_arns.push(key.arn.clone());
                 }
             }
@@ -131,9 +143,7 @@ impl AdminCall {
                 "keys: must have 1 to {KEYS_PER_SETTLEMENT_MAX} entries"
             )));
         }
-        if !state.has_level(ADOPTION_LEVEL) {
-            return Err(KmsError::UnsupportedOperation(format!("adopting keys needs feature level {ADOPTION_LEVEL}: upgrade all nodes, and run `kmsctl region raise-feature-level`")).into());
-        }
+        check_level(state, ADOPTION_LEVEL, "adopting keys")?;
         state.check_not_witness(&self.config.region)?;
         Ok(state.check_fence()?)
     }
@@ -163,59 +173,5 @@ impl AdminCall {
             elsewhere.extend(known.into_iter().map(|key| (key, peer.name.clone())));
         }
         Ok(elsewhere)
-    }
-
-    pub(crate) async fn list_adopted_keys(
-        &self,
-        request: v1::ListAdoptedKeysRequest,
-    ) -> Result<v1::ListAdoptedKeysResponse, OperationError> {
-        let list = |state: &State| {
-            Page::of(
-                |after| state.adoptions(after),
-                |row| row.key,
-                |row| self.adopted_key(state, row),
-                request.limit,
-                request.marker.as_deref(),
-            )
-        };
-        let page = self.scan(list).await?;
-        Ok(v1::ListAdoptedKeysResponse {
-            keys: page.entries,
-            truncated: page.next_marker.is_some(),
-            next_marker: page.next_marker,
-        })
-    }
-
-    fn adopted_key(&self, state: &State, row: &Adoption) -> v1::AdoptedKey {
-        let key = state.key(&row.key);
-        let KeyName { account, key_id } = row.key;
-        let region = key
-            .and_then(|key| key.owner())
-            .unwrap_or(&self.config.region)
-            .clone();
-        let readers = row.readers.iter().map(|reader| v1::PreviousKmsReader {
-            principal: reader.principal.to_string(),
-            last_read_at: Some(time(reader.at)),
-        });
-        v1::AdoptedKey {
-            arn: KeyArn {
-                region,
-                account,
-                key_id,
-            }
-            .to_text(),
-            state: match key {
-                None => "Deleted",
-                Some(_) if state.awaits_adoption(&row.key) => "AwaitingAdoption",
-                Some(key) => key.state().as_str(),
-            }
-            .to_owned(),
-            aliases: key
-                .into_iter()
-                .flat_map(|key| state.visible_aliases(key))
-                .map(ToString::to_string)
-                .collect(),
-            readers: readers.collect(),
-        }
     }
 }

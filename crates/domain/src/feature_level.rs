@@ -250,3 +250,6 @@ pub const RETIREMENT_LEVEL: u32 = 14;
 
 /// The grants of a protected key replicate to all its copies.
 pub const SHARED_GRANTS_LEVEL: u32 = 14;
+
+/// Reading through can be paused, and its failed attempts are recorded. An adopted key can keep its old public key.
+pub const MIGRATION_CHECKS_LEVEL: u32 = 14;

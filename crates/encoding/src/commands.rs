@@ -3,10 +3,11 @@
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, ADOPTION_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL,
     KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL,
-    PEER_ALIASES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
-    REVOCATION_LISTS_LEVEL, SHARED_GRANTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL,
-    TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
+    MIGRATION_CHECKS_LEVEL, PEER_ALIASES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL,
+    READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_GRANTS_LEVEL,
+    SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
 };
+use kms_domain::model::adoption::Adoption;
 use kms_domain::model::command;
 use kms_domain::model::command::{NewMaterial, RotateKey, SetAlias};
 use kms_domain::model::council::{Motion, Resolution};
@@ -141,7 +142,8 @@ fn level_of_row(row: &Row) -> u32 {
         Row::Region(row) if row.is_witness => WITNESS_LEVEL,
         Row::Peer(row) if row.is_witness => WITNESS_LEVEL,
         Row::AccessKey(row) if row.creator.is_some() => KEPT_REVOCATIONS_LEVEL,
-        Row::Adoption(_) => ADOPTION_LEVEL,
+        Row::Adoption(row) => level_of_adoption(row),
+        Row::ReadThrough(_) => MIGRATION_CHECKS_LEVEL,
         Row::PeerAlias(_) => PEER_ALIASES_LEVEL,
         Row::RevocationList(_) => REVOCATION_LISTS_LEVEL,
         Row::KmipRegion(_) => KMIP_QUORUM_LEVEL,
@@ -156,6 +158,14 @@ fn level_of_row(row: &Row) -> u32 {
         }
         Row::WaitingMaterial(_) => CONTINUOUS_BACKUP_LEVEL,
         _ => 0,
+    }
+}
+
+fn level_of_adoption(row: &Adoption) -> u32 {
+    if row.failures.is_empty() && row.paused_at.is_none() && row.public_key_sha256.is_none() {
+        ADOPTION_LEVEL
+    } else {
+        MIGRATION_CHECKS_LEVEL
     }
 }
 
@@ -227,6 +237,9 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         }
         Command::CreateAccessKey(create) if create.creator.is_some() => KEPT_REVOCATIONS_LEVEL,
         Command::AcceptIdentity(shipment) if has_creator(&shipment.record) => KEPT_REVOCATIONS_LEVEL,
+        Command::AdoptKey(adopt) if adopt.public_key_sha256.is_some() => MIGRATION_CHECKS_LEVEL,
+        Command::RecordReaders(record) if !record.accounts.is_empty() => MIGRATION_CHECKS_LEVEL,
+        Command::RecordReaders(record) => record.keys.iter().map(level_of_adoption).max().unwrap_or(0),
         Command::CreateKmipObject(create) => create.object.feature_level(),
         Command::ChangeKmipObject(change) => change.object.feature_level(),
         Command::PutIamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,

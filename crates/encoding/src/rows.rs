@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kms_domain::model::adoption::{Adoption, Reader};
+use kms_domain::model::adoption::{Adoption, ReadThrough, Reader};
 use kms_domain::model::backup::{AdoptedStore, SettledHistory, WaitingMaterial};
 use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
@@ -36,7 +36,8 @@ use super::identity_records::{record_from_messages, record_to_messages};
 use super::wire::{Field, Wire, message_in_message, messages};
 
 messages! {
-    Adoption => AdoptionRow { key, readers };
+    Adoption => AdoptionRow { key, readers, failures, paused_at, public_key_sha256 };
+    ReadThrough => ReadThroughRow { region, account, paused_at, failures };
     Reader => Reader { principal, at };
     RevocationList => RevocationListRow { id, der };
     PeerAlias => PeerAliasRow { region, account, alias, key_id };

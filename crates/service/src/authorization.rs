@@ -243,6 +243,13 @@ impl<'a> Authorizer<'a> {
         self.state.key(name).is_some_and(|key| key.owner().is_some())
     }
 
+    /// Whether reading through to the previous KMS of `region` is paused for the caller's whole account.
+    pub fn is_reading_through_paused(&self, region: &RegionName) -> bool {
+        self.state
+            .account_paused_at(region, self.call.account())
+            .is_some()
+    }
+
     /// Whether two references resolve to the same existing key.
     pub fn is_same_key(&self, one: &KeyReference, other: &KeyReference) -> bool {
         let key = |reference: &KeyReference| {

@@ -114,6 +114,9 @@ rules! {
     PromoteAfterLoss: Operator;
     RefoundCouncil: Operator;
 
+    // A pause changes no permission, and ending it must not wait while an application is down.
+    PauseReadingThrough: Operator;
+
     // These give nobody access to a key.
     AdmitToCouncil: Operator;
     Approve: Operator;

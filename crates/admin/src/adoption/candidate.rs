@@ -1,12 +1,12 @@
 //! Checks one key of AdoptKeys, and builds its command.
 
-use super::invalid;
+use super::{check_level, invalid};
 use crate::call::AdminCall;
 use crate::identities::parse_field;
 use kms_authz::PolicyChecker;
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::State;
-use kms_domain::feature_level::ADOPTION_LEVEL;
+use kms_domain::feature_level::{ADOPTION_LEVEL, MIGRATION_CHECKS_LEVEL};
 use kms_domain::model::command::{AdoptKey, CreateKey, NewMaterial};
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::key::KeyName;
@@ -15,6 +15,7 @@ use kms_platform::errors::OperationError;
 use kms_policy::{FINDINGS_MAX, Finding, Impact, Kind, Problem};
 use kms_proto::admin::v1;
 use kms_service::policies::{SubmittedPolicy, stored_or_default};
+use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most findings that are reported for one key.
@@ -23,10 +24,21 @@ const REPORTED_FINDINGS_MAX: usize = 20;
 const RESTORED: &str = "this region was restored, and knows of no adoption after its backup. If the key \
                         was adopted and then restricted or deleted, adopting it again undoes that";
 
+const LOCKOUT: &str = "Its policy would lock out the key's callers, so change it in the plan";
+
+/// The first byte of a DER-encoded SubjectPublicKeyInfo.
+const DER_SEQUENCE: u8 = 0x30;
+
+/// Something that the operator should know about a key that can be adopted.
+pub(super) struct Warning {
+    pub(super) reason: String,
+    pub(super) is_harmless: bool,
+}
+
 /// What AdoptKeys does with a valid key.
 pub(super) enum Verdict {
     /// The command, and the warnings about its policy.
-    Adopt(Box<AdoptKey>, Vec<String>),
+    Adopt(Box<AdoptKey>, Vec<Warning>),
     Exists,
     Deleted,
     AwaitsPrimary,
@@ -69,7 +81,10 @@ impl Candidate<'_> {
 
         let (policy, mut warnings) = self.policy(name.account)?;
         if state.region().is_some_and(|region| region.restored_at.is_some()) {
-            warnings.push(RESTORED.to_owned());
+            warnings.push(Warning {
+                reason: RESTORED.to_owned(),
+                is_harmless: false,
+            });
         }
 
         if is_replica && state.key(&name).is_none() {
@@ -111,6 +126,7 @@ impl Candidate<'_> {
             rotation_period_days: key.rotation_period_days,
             replicas: self.replicas()?,
             is_replica,
+            public_key_sha256: self.public_key_sha256(spec, origin)?,
         };
 
         state.check_adoption(&command)?;
@@ -182,17 +198,43 @@ impl Candidate<'_> {
         self.key.replica_regions.iter().map(check).collect()
     }
 
-    /// Returns the policy's stored form, and the findings that can only deny more than the previous KMS did.
-    fn policy(&self, account: AccountId) -> Result<(String, Vec<String>), OperationError> {
+    fn public_key_sha256(
+        &self,
+        spec: KeySpec,
+        origin: KeyOrigin,
+    ) -> Result<Option<[u8; 32]>, OperationError> {
+        let public_key = &self.key.public_key;
+        if public_key.is_empty() {
+            return Ok(None);
+        }
+        if !spec.is_asymmetric() || origin != KeyOrigin::External {
+            return Err(invalid(
+                "only an asymmetric key with origin EXTERNAL has a public key",
+            ));
+        }
+        if public_key.first() != Some(&DER_SEQUENCE) {
+            return Err(invalid(
+                "the public key must be in DER, as GetPublicKey returns it",
+            ));
+        }
+
+        check_level(self.state, MIGRATION_CHECKS_LEVEL, "keeping the public key")?;
+        Ok(Some(Sha256::digest(public_key).into()))
+    }
+
+    /// Returns the policy's stored form, and the findings that deny only some callers more than the previous KMS did.
+    fn policy(&self, account: AccountId) -> Result<(String, Vec<Warning>), OperationError> {
         let text = Some(self.key.policy.as_str()).filter(|text| !(self.is_development && text.is_empty()));
         let policy = SubmittedPolicy::read(text, self.call.service.stores_sessions_by_id())?;
         let stored = stored_or_default(policy.as_ref(), self.state, account);
         if self.is_development {
             return Ok((stored?, Vec::new()));
         }
-        let findings = self
+        let mut findings = self
             .checker
             .check(&self.key.policy, Kind::Key, Some(&self.key.arn));
+        findings.sort_by_key(|finding| finding.impact);
+
         // The checker stops at its limit, and what it has not reported might widen access.
         let is_fatal = |finding: &&Finding| {
             matches!(finding.impact, Impact::Widens | Impact::LocksOut)
@@ -213,11 +255,20 @@ impl Candidate<'_> {
                 .take(REPORTED_FINDINGS_MAX)
                 .map(describe),
         );
+        if findings.iter().any(|finding| finding.impact == Impact::LocksOut) {
+            return Err(invalid(format!("{}. {LOCKOUT}", fatal.join("; "))));
+        }
         if !fatal.is_empty() {
             return Err(invalid(fatal.join("; ")));
         }
 
-        let warnings = findings.iter().take(REPORTED_FINDINGS_MAX).map(describe);
+        let warnings = findings
+            .iter()
+            .take(REPORTED_FINDINGS_MAX)
+            .map(|finding| Warning {
+                reason: describe(finding),
+                is_harmless: finding.impact == Impact::Harmless,
+            });
         Ok((stored?, warnings.collect()))
     }
 

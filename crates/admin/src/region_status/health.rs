@@ -78,6 +78,11 @@ impl AdminCall {
                 .map(ToString::to_string)
                 .collect(),
             migration_problem: self.key_stores.previous.problem(state),
+            paused_previous_kms: state
+                .read_throughs()
+                .filter(|row| row.paused_at.is_some())
+                .map(|row| format!("{} in {}", row.account, row.region))
+                .collect(),
             identity_rows: state.identity_rows().map(identity_rows).into(),
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),

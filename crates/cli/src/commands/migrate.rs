@@ -1,10 +1,12 @@
 //! `kmsctl migrate`: adopts the keys of a previous KMS, and shows who still needs it.
 
 mod apply;
+mod pause;
 mod plan;
 mod source;
 mod status;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -15,6 +17,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
 use crate::{output, output_file};
+use pause::PauseTarget;
 use plan::Plan;
 
 /// Commands that move keys in.
@@ -51,11 +54,26 @@ Example:
         #[arg(long)]
         dry_run: bool,
     },
-    /// List the keys and callers that have needed the previous KMS in this region
+    /// List the keys and callers that have needed the previous KMS, here and at the stand-ins
     #[command(after_help = "\
 Example:
   kmsctl migrate status")]
     Status,
+    /// Stop reading through, as a trial of life without the previous KMS
+    #[command(after_help = "\
+Old ciphertexts get AccessDeniedException, here and at the stand-ins. `kmsctl status` warns when a caller
+presents one, and `kmsctl migrate status` lists those callers. Nothing changes in the previous KMS.
+
+Example:
+  kmsctl migrate pause 111122223333")]
+    Pause(PauseTarget),
+    /// End a pause, and read through again
+    #[command(after_help = "\
+Without --key, this also ends the pauses of the account's keys.
+
+Example:
+  kmsctl migrate resume 111122223333")]
+    Resume(PauseTarget),
 }
 
 impl MigrateCommand {
@@ -71,12 +89,39 @@ impl MigrateCommand {
             }
             Self::Apply { plan, dry_run } => apply::run(session, &Plan::read(plan)?, *dry_run).await,
             Self::Status => status::run(session).await,
+            Self::Pause(target) => target.pause(session).await,
+            Self::Resume(target) => target.resume(session).await,
         }
     }
 }
 
 async fn region_status(admin: &Connection) -> Result<RegionStatusResponse, Failure> {
     admin.call(RegionStatusRequest::default()).await
+}
+
+/// Returns the names of the regions that stand in for the node's region.
+fn stand_ins(node: &RegionStatusResponse) -> BTreeSet<&String> {
+    let health = node.health.iter();
+    health
+        .flat_map(|health| health.stand_in_partners.keys())
+        .collect()
+}
+
+/// Connects to a stand-in of the node's region, through the context that is named after it.
+async fn connect_to_stand_in(
+    session: &Session,
+    node: &RegionStatusResponse,
+    name: &str,
+) -> Result<Connection, Failure> {
+    let admin = session.admin_of(name, TIMEOUT)?;
+    let found = region_status(&admin).await?;
+    if found.cluster != node.cluster || found.region != name {
+        return Err(Failure::Usage(format!(
+            "that context belongs to {} of {}",
+            found.region, found.cluster
+        )));
+    }
+    Ok(admin)
 }
 
 /// Returns the accounts for which a node reads through, each as `ACCOUNT in REGION`.

@@ -181,6 +181,7 @@ impl Admin for Service {
         list_backups: admin::ListBackupsRequest => admin::ListBackupsResponse,
         adopt_keys: admin::AdoptKeysRequest => admin::AdoptKeysResponse,
         list_adopted_keys: admin::ListAdoptedKeysRequest => admin::ListAdoptedKeysResponse,
+        pause_reading_through: admin::PauseReadingThroughRequest => admin::PauseReadingThroughResponse,
         protect_account: admin::ProtectAccountRequest => admin::ProtectAccountResponse,
         require_backup: admin::RequireBackupRequest => admin::ContinuousBackup,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,

@@ -9,21 +9,38 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     let mut needed = regions.flat_map(|owner| {
         let configured = owner.node_health().flat_map(|(_, health)| &health.previous_kms);
         configured
-            .filter(|entry| entry.rsplit(' ').next() == Some(&owner.name))
-            .map(|entry| (&owner.name, entry))
+            .filter(move |entry| entry.rsplit(' ').next() == Some(&owner.name))
+            .map(move |entry| (owner, entry))
     });
-    let missing = needed.find_map(|(owner, entry)| {
-        let mut serving = region
+    let mismatch = needed.find_map(|(owner, entry)| {
+        let mut serving = region.node_health().filter(|(_, health)| {
+            owner.name == region.name || health.stand_in_partners.contains_key(&owner.name)
+        });
+        let is_paused = owner
             .node_health()
-            .filter(|(_, health)| *owner == region.name || health.stand_in_partners.contains_key(owner));
-        let (node, _) = serving.find(|(_, health)| !health.previous_kms.contains(entry))?;
-        Some((node, format!("[[previous_kms]] is missing for account {entry}")))
+            .any(|(_, health)| health.paused_previous_kms.contains(entry));
+        serving.find_map(|(node, health)| {
+            // During a pause, the section may be removed one node at a time.
+            let reason = if !is_paused && !health.previous_kms.contains(entry) {
+                format!("[[previous_kms]] is missing for account {entry}")
+            } else if owner.name != region.name && health.paused_previous_kms.contains(entry) != is_paused {
+                format!(
+                    "reading through for account {entry} is {}, unlike in that region; repeat `kmsctl migrate {}`",
+                    if is_paused { "not paused" } else { "paused" },
+                    if is_paused { "pause" } else { "resume" }
+                )
+            } else {
+                return None;
+            };
+            Some((node, reason))
+        })
     });
-    let (node, reason) = missing.or_else(|| {
+    let (node, reason) = mismatch.or_else(|| {
         region
             .node_health()
             .find_map(|(node, health)| Some((node, health.migration_problem.clone()?)))
     })?;
+
     let summary = format!(
         "On node {node} of {}, {}.",
         region.name,
@@ -33,7 +50,8 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
         .effect("Callers may be unable to decrypt data from the previous KMS.")
         .advice(
             "Every node that serves a region needs its [[previous_kms]] sections, with credentials that \
-             allow kms:Decrypt there. Remove them when no data needs that service.",
+             allow kms:Decrypt there. `kmsctl migrate resume` ends a pause. If no data needs that service \
+             or one of its keys, say so with `kmsctl migrate pause`.",
         )
         .run(
             "see who needs it",

@@ -17,7 +17,7 @@ use super::key_stores::{
 };
 use super::keys::{
     adopt_key, cancel_key_deletion, create_key, create_service_key, disable_key, enable_key, put_key_policy,
-    record_key_usage, recover_key, schedule_key_deletion, tag_resource, untag_resource,
+    read_through, record_key_usage, recover_key, schedule_key_deletion, tag_resource, untag_resource,
     update_key_description,
 };
 use super::messages::{accept_identity, accept_shipment, record_identity_receipt, record_receipt};

@@ -7,6 +7,7 @@ pub(super) mod create_service_key;
 pub(super) mod disable_key;
 pub(super) mod enable_key;
 pub(super) mod put_key_policy;
+pub(super) mod read_through;
 pub(super) mod record_key_usage;
 pub(super) mod recover_key;
 pub(super) mod schedule_key_deletion;

@@ -2,7 +2,7 @@
 
 use super::command::CreateKey;
 use super::key::KeyName;
-use crate::vocabulary::{AliasName, Principal, RegionName, Timestamp};
+use crate::vocabulary::{AccountId, AliasName, KeyId, Principal, RegionName, Timestamp};
 use std::collections::BTreeSet;
 
 /// The policy of a replica until its own region adopts it, and so supplies the real one. This text is stored.
@@ -15,9 +15,28 @@ pub struct Adoption {
     pub key: KeyName,
     /// The callers that last needed the previous KMS in this region, the most recent first.
     pub readers: Vec<Reader>,
+    /// The callers that last needed it and could not read through, the most recent first.
+    pub failures: Vec<Reader>,
+    /// When reading through was paused for this key alone, if it is.
+    pub paused_at: Option<Timestamp>,
+    /// The digest of the public key that the key had in the previous KMS, if the plan supplied that.
+    pub public_key_sha256: Option<[u8; 32]>,
 }
 
-/// A caller's last decryption through the previous KMS.
+/// An account's use of the previous KMS of one region.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadThrough {
+    /// This region, or a stand-in partner in whose place it serves.
+    pub region: RegionName,
+    /// The account.
+    pub account: AccountId,
+    /// When reading through was paused, if it is.
+    pub paused_at: Option<Timestamp>,
+    /// The callers that could not read a ciphertext whose key only the previous KMS knows, the most recent first.
+    pub failures: Vec<Reader>,
+}
+
+/// A caller's last decryption through the previous KMS, or its last failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reader {
     /// The user or role.
@@ -41,28 +60,53 @@ pub struct AdoptKey {
     pub replicas: BTreeSet<RegionName>,
     /// Whether the key is such a replica.
     pub is_replica: bool,
+    /// See [`Adoption::public_key_sha256`].
+    pub public_key_sha256: Option<[u8; 32]>,
 }
 
-/// Adds readers to [`Adoption`] rows.
+/// Adds readers and failed attempts to their rows. It ignores the other fields of those rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordReaders {
-    /// The new readers. Each key occurs once.
+    /// The new callers of keys. Each key occurs once.
     pub keys: Vec<Adoption>,
+    /// The new callers whose keys are unknown. Each account occurs once for a region.
+    pub accounts: Vec<ReadThrough>,
 }
 
-impl Adoption {
-    /// Records a read. It keeps the newest one of each caller, and only the most recent callers.
-    pub fn record(&mut self, reader: Reader) {
-        match self
-            .readers
-            .iter_mut()
-            .find(|known| known.principal == reader.principal)
-        {
-            Some(known) => known.at = known.at.max(reader.at),
-            None => self.readers.push(reader),
+/// Pauses or resumes reading through.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PauseReadingThrough {
+    /// See [`ReadThrough::region`].
+    pub region: RegionName,
+    /// The account.
+    pub account: AccountId,
+    /// One adopted key, or `None` for the whole account.
+    pub key_id: Option<KeyId>,
+    /// Whether to pause or to resume.
+    pub paused: bool,
+}
+
+impl Reader {
+    /// Adds this entry to a list, which keeps the newest one of each caller, and only the most recent callers.
+    pub fn record_in(self, readers: &mut Vec<Self>) {
+        match readers.iter_mut().find(|known| known.principal == self.principal) {
+            Some(known) => known.at = known.at.max(self.at),
+            None => readers.push(self),
         }
-        self.readers.sort_by_key(|reader| std::cmp::Reverse(reader.at));
-        self.readers.truncate(crate::limits::READERS_PER_KEY_MAX);
+        readers.sort_by_key(|reader| std::cmp::Reverse(reader.at));
+        readers.truncate(crate::limits::READERS_PER_KEY_MAX);
+    }
+}
+
+impl ReadThrough {
+    /// Returns the row of an account that has neither a pause nor failed attempts.
+    pub const fn new(region: RegionName, account: AccountId) -> Self {
+        Self {
+            region,
+            account,
+            paused_at: None,
+            failures: Vec::new(),
+        }
     }
 }
 
@@ -71,6 +115,9 @@ impl From<KeyName> for Adoption {
         Self {
             key,
             readers: Vec::new(),
+            failures: Vec::new(),
+            paused_at: None,
+            public_key_sha256: None,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The commands that the log can carry. A node that reads an unknown command stops.
 
-pub use super::adoption::{AdoptKey, RecordReaders};
+pub use super::adoption::{AdoptKey, PauseReadingThrough, RecordReaders};
 pub use super::backup::{AdoptBackupStore, RecordBackupProgress, RecoverKey, RequireBackup};
 pub use super::command_table::CommandAccess;
 use super::council::{BallotId, Motion, Resolution};

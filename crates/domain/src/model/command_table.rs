@@ -292,10 +292,14 @@ macro_rules! every_command {
             13 Edits CopyPeerAliases(CopyPeerAliases) { aliases, removes } by copy_peer_aliases::handle();
             /// Adopts a key of a previous KMS.
             13 Keeps AdoptKey(Box<AdoptKey>) {
-                key, aliases, enabled, rotation_period_days, replicas, is_replica
+                key, aliases, enabled, rotation_period_days, replicas, is_replica, public_key_sha256
             } by adopt_key::handle(proposal);
             /// Records which callers have needed the previous KMS.
-            13 Keeps RecordReaders(RecordReaders) { keys } by adopt_key::record_readers();
+            13 Keeps RecordReaders(RecordReaders) { keys, accounts } by read_through::record_readers();
+            /// Pauses or resumes reading through. Full disks must not prevent resuming.
+            14 Assists PauseReadingThrough(PauseReadingThrough) {
+                region, account, key_id, paused
+            } by read_through::pause(proposal);
         }
     };
 }

@@ -82,6 +82,8 @@ macro_rules! every_row_kind {
             213 PeerAlias(region: RegionName, account: AccountId, alias: AliasName) $crate::model::peer_aliases::PeerAlias in peer_aliases wraps [];
             /// A key that was adopted from a previous KMS. The row remains after deletion.
             214 Adoption(key: KeyName) $crate::model::adoption::Adoption in adoptions wraps [];
+            /// An account's use of the previous KMS of a region.
+            219 ReadThrough(region: RegionName, account: AccountId) $crate::model::adoption::ReadThrough in read_throughs wraps [];
             /// A revocation that a restore has undone.
             230 LostRevocation(id: u64) $crate::model::lost_revocations::LostRevocation in lost_revocations wraps [];
             /// Revoked or retired grants of a protected key.

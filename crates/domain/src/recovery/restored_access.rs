@@ -144,6 +144,7 @@ impl Candidates<'_> {
             | Row::Adoption(_)
             | Row::EndedGrants(_)
             | Row::PausedGrants(_)
+            | Row::ReadThrough(_)
             | Row::LostRevocation(_) => {}
         }
     }

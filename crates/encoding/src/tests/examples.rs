@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kms_domain::model::adoption::{Adoption, Reader, RecordReaders};
+use kms_domain::model::adoption::{Adoption, PauseReadingThrough, ReadThrough, Reader, RecordReaders};
 use kms_domain::model::backup::{
     AdoptBackupStore, AdoptedStore, RecordBackupProgress, RequireBackup, SettledHistory, WaitingMaterial,
 };
@@ -87,11 +87,20 @@ fn protected_account() -> ProtectedAccount {
 fn adopted_key() -> Adoption {
     let principal = "arn:aws:iam::123456789012:role/app".parse().unwrap();
     Adoption {
-        key: KeyName::FIRST,
         readers: vec![Reader {
             principal,
             at: Timestamp(7),
         }],
+        ..KeyName::FIRST.into()
+    }
+}
+
+fn paused_account() -> ReadThrough {
+    ReadThrough {
+        region: "eu-west-1".parse().unwrap(),
+        account: KeyName::FIRST.account,
+        paused_at: Some(Timestamp(5)),
+        failures: adopted_key().readers,
     }
 }
 
@@ -395,6 +404,16 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         "record-readers",
         Command::RecordReaders(RecordReaders {
             keys: vec![adopted_key()],
+            accounts: Vec::new(),
+        }),
+    ));
+    commands.push((
+        "pause-reading-through",
+        Command::PauseReadingThrough(PauseReadingThrough {
+            region: paused_account().region,
+            account: KeyName::FIRST.account,
+            key_id: Some(KeyName::FIRST.key_id),
+            paused: true,
         }),
     ));
     commands.push(("protect-account", Command::ProtectAccount(protected_account())));
@@ -542,6 +561,14 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     rows.push(proxy_store_row());
     rows.push(("kmip-object", kmip::row()));
     rows.push(("adoption", Row::Adoption(Arc::new(adopted_key()))));
+    let paused_key = Adoption {
+        failures: adopted_key().readers,
+        paused_at: Some(Timestamp(5)),
+        public_key_sha256: Some([0x55; 32]),
+        ..KeyName::FIRST.into()
+    };
+    rows.push(("paused-adoption", Row::Adoption(Arc::new(paused_key))));
+    rows.push(("read-through", Row::ReadThrough(Arc::new(paused_account()))));
     rows.push(("peer-alias", Row::PeerAlias(Arc::new(peer_alias()))));
     rows.push((
         "protected-account",

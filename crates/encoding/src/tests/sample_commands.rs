@@ -199,7 +199,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 109;
+pub(super) const COMMAND_KINDS: usize = 110;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -313,6 +313,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::AcceptGrant(_) => 106,
         Command::RecordGrantReceipt(_) => 107,
         Command::PauseGrants(_) => 108,
+        Command::PauseReadingThrough(_) => 109,
     }
 }
 
@@ -428,6 +429,7 @@ impl Sample for Command {
             106 => Self::AcceptGrant(source.draw()),
             107 => Self::RecordGrantReceipt(source.draw()),
             108 => Self::PauseGrants(source.draw()),
+            109 => Self::PauseReadingThrough(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

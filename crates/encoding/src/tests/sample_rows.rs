@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kms_domain::model::adoption::{AdoptKey, Adoption, Reader, RecordReaders};
+use kms_domain::model::adoption::{
+    AdoptKey, Adoption, PauseReadingThrough, ReadThrough, Reader, RecordReaders,
+};
 use kms_domain::model::backup::WaitingMaterial;
 use kms_domain::model::council::{
     BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
@@ -46,10 +48,12 @@ sampled! {
     ProtectKeys { keys }
     PeerAlias { region, account, alias, key_id }
     CopyPeerAliases { aliases, removes }
-    Adoption { key, readers }
+    Adoption { key, readers, failures, paused_at, public_key_sha256 }
+    ReadThrough { region, account, paused_at, failures }
+    PauseReadingThrough { region, account, key_id, paused }
     Reader { principal, at }
-    AdoptKey { key, aliases, enabled, rotation_period_days, replicas, is_replica }
-    RecordReaders { keys }
+    AdoptKey { key, aliases, enabled, rotation_period_days, replicas, is_replica, public_key_sha256 }
+    RecordReaders { keys, accounts }
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
@@ -244,7 +248,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 39;
+pub(super) const ROW_KINDS: usize = 40;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -288,6 +292,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::LostRevocation(_) => 36,
         Row::EndedGrants(_) => 37,
         Row::PausedGrants(_) => 38,
+        Row::ReadThrough(_) => 39,
     }
 }
 
@@ -332,6 +337,7 @@ impl Sample for Row {
             36 => Self::LostRevocation(Arc::new(source.draw())),
             37 => Self::EndedGrants(Arc::new(source.draw())),
             38 => Self::PausedGrants(Arc::new(source.draw())),
+            39 => Self::ReadThrough(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

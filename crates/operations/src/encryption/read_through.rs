@@ -2,6 +2,8 @@
 //!
 //! If the request names a key, the ciphertext is sent only once that key allows the call. Otherwise only the previous
 //! KMS knows the key, so [`identify_key`] asks it first. The call is then decided as if it had named that key.
+//!
+//! Failed attempts are recorded like reads, because their callers need the previous KMS just as much.
 
 use super::cipher::{DecryptionInput, FOREIGN_CIPHERTEXT};
 use kms_authz::Action;
@@ -24,6 +26,7 @@ pub(super) struct PreviousKey {
     arn: KeyArn,
     context: EncryptionContext,
     position: usize,
+    is_paused: bool,
 }
 
 impl PreviousKey {
@@ -33,18 +36,27 @@ impl PreviousKey {
         call: &Call,
         ciphertext: &[u8],
     ) -> Result<SecretBytes, OperationError> {
+        let key = KeyName {
+            account: self.arn.account,
+            key_id: self.arn.key_id,
+        };
+        let result = self.ask(call, ciphertext).await;
+        match &result {
+            Ok(_) => service.record_reader(call, key),
+            Err(OperationError::Kms(KmsError::InvalidCiphertext | KmsError::IncorrectKey)) => {}
+            Err(_) => service.record_failed_read(call, key),
+        }
+        result
+    }
+
+    async fn ask(&self, call: &Call, ciphertext: &[u8]) -> Result<SecretBytes, OperationError> {
+        if self.is_paused {
+            return Err(paused());
+        }
+
         let asking = self.previous.decrypt(Some(&self.arn), &self.context, ciphertext);
         match ask_once(call, self.position, asking).await {
-            Ok(opened) if opened.key == self.arn => {
-                service.record_reader(
-                    call,
-                    KeyName {
-                        account: self.arn.account,
-                        key_id: self.arn.key_id,
-                    },
-                );
-                Ok(SecretBytes::copy_of(opened.plaintext.expose()))
-            }
+            Ok(opened) if opened.key == self.arn => Ok(SecretBytes::copy_of(opened.plaintext.expose())),
             // The previous KMS has ignored the key in the request.
             Ok(_) => Err(KmsError::IncorrectKey.into()),
             // This may be a valid ciphertext of another region's key.
@@ -78,6 +90,16 @@ fn no_response() -> OperationError {
         .into()
 }
 
+/// The error is final, but not InvalidCiphertextException, after which an application might discard its data.
+fn paused() -> OperationError {
+    KmsError::AccessDenied(
+        "Only the previous KMS could decrypt this ciphertext, and reading through to it is paused. An operator can \
+         run `kmsctl migrate resume`."
+            .into(),
+    )
+    .into()
+}
+
 /// Returns the service that [`identify_key`] may ask for this caller, if there is one.
 pub(super) async fn identifying_service<'s>(
     service: &'s Service,
@@ -93,11 +115,11 @@ pub(super) async fn identifying_service<'s>(
             .caller()?
             .state()
             .check_fence()?;
-        Ok(authorizer.has_adoptions())
+        Ok(authorizer.has_adoptions() && !authorizer.is_reading_through_paused(&previous.region))
     });
-    let has_adoptions = decided.await?;
+    let may_ask = decided.await?;
     call.clear_rulings();
-    Ok(has_adoptions.then_some(previous))
+    Ok(may_ask.then_some(previous))
 }
 
 impl DecryptionInput<'_> {
@@ -152,15 +174,27 @@ pub(super) fn identified_key(
     let is_configured = service.previous_kms(call, call.account()).is_some();
     match (authorizer.has_adoptions(), is_configured) {
         (false, false) => return Ok(None),
-        (true, true) => {}
         // A stand-in knows only of the adopted keys that it has a copy of.
-        _ => return cannot_read_through(call),
+        (false, true) => return cannot_read_through(call),
+        (true, false) => {
+            service.record_unidentified_read(call);
+            return cannot_read_through(call);
+        }
+        (true, true) => {}
     }
-    let response = call.previous_responses().get(&position).cloned();
-    match response.ok_or_else(no_response)? {
+
+    let response = if authorizer.is_reading_through_paused(service.addressed_region(call)) {
+        Some(Err(paused()))
+    } else {
+        call.previous_responses().get(&position).cloned()
+    };
+    match response.unwrap_or_else(|| Err(no_response())) {
         Ok(opened) => Ok(Some(opened.key.clone())),
         Err(OperationError::Kms(KmsError::InvalidCiphertext)) => Ok(None),
-        Err(error) => Err(error),
+        Err(error) => {
+            service.record_unidentified_read(call);
+            Err(error)
+        }
     }
 }
 
@@ -216,6 +250,7 @@ pub(super) fn previous_key(
     }
 
     let Some(previous) = service.previous_kms(call, key.name().account) else {
+        service.record_failed_read(call, key.name());
         return cannot_read_through(call);
     };
     Ok(Some(PreviousKey {
@@ -223,5 +258,6 @@ pub(super) fn previous_key(
         arn: key.arn().clone(),
         context: input.context.clone(),
         position,
+        is_paused: key.state().key_paused_at(&previous.region, &key.name()).is_some(),
     }))
 }

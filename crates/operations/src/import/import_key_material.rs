@@ -177,6 +177,7 @@ fn decide_import(
         .into());
     }
 
+    check_previous_public_key(key, material)?;
     let matched = find_matching_material(service, state, row, material)?;
     if options.material_id.is_some() && options.material_id != matched {
         return Err(KmsError::IncorrectKeyMaterial(
@@ -214,6 +215,27 @@ fn decide_import(
     };
     let decided = key.to_change(Command::ImportKeyMaterial(Box::new(command)));
     Ok(decided.wrapped_under(wrapping_key))
+}
+
+/// Checks that an adopted key gets the private key that it had in the previous KMS, if its public key is known. The
+/// first import is final, so another key would invalidate the old signatures and ciphertexts for good.
+fn check_previous_public_key(key: &AuthorizedKey, material: &KeyMaterial) -> Result<(), KmsError> {
+    let Some(expected) = key
+        .state()
+        .adoption(&key.name())
+        .and_then(|row| row.public_key_sha256)
+    else {
+        return Ok(());
+    };
+
+    let actual: [u8; 32] = Sha256::digest(material.public_key_der().unwrap_or_default()).into();
+    if actual == expected {
+        return Ok(());
+    }
+    Err(KmsError::IncorrectKeyMaterial(format!(
+        "The private key in the request does not match the public key that {} had in the previous KMS.",
+        key.arn()
+    )))
 }
 
 /// Finds the key's existing material with the same bytes, by comparing commitments.

@@ -88,7 +88,7 @@ kms_lost_regions Council members that were declared lost and have not returned.
 kms_lost_revocations Revocations that a restore has undone, and that were not applied or discarded yet.
 kms_material_cache_hits_total Uses of key material that was already unwrapped.
 kms_material_cache_misses_total Uses of key material that had to be unwrapped.
-kms_migration_impaired 1 if a previous KMS fails, or replicas of adopted keys lack their settings.
+kms_migration_impaired 1 if callers cannot read through to a previous KMS, or replicas of adopted keys lack their settings.
 kms_newest_feature_level Newest feature level that the node's version supports.
 kms_object_store_failing 1 if the node's last use of an object store failed, else 0, by purpose.
 kms_operation_seconds Request duration, by operation.

@@ -22,6 +22,9 @@ const BATCH_BYTES_MAX: usize = 48 << 10;
 /// The keys that the text names for each remark. The JSON has all.
 const PRINTED_KEYS_MAX: usize = 5;
 
+const UNCHECKED_IMPORT: &str = "the plan has no PublicKey, so a wrong private key would be imported for good. Allow \
+                                kms:GetPublicKey on the enabled key and plan again, or add its public key in base64";
+
 pub(super) async fn run(session: &Session, plan: &Plan, dry_run: bool) -> Result<(), Failure> {
     let admin = session.admin(TIMEOUT)?;
     let configured = previous_services(&admin).await?;
@@ -48,7 +51,7 @@ pub(super) async fn run(session: &Session, plan: &Plan, dry_run: bool) -> Result
     output::print(session.format(), &report, || {
         [
             remarks("Skipped", &skipped),
-            remarks("Warning", &result.warnings),
+            warnings_text(&result),
             remarks("Rejected", &result.rejected),
             summary(&result, is_applied),
         ]
@@ -96,9 +99,13 @@ async fn send(admin: &Connection, plan: &Plan, dry_run: bool) -> Result<AdoptKey
         all.waiting_key_arns.extend(response.waiting_key_arns);
         all.rejected.extend(response.rejected);
         all.warnings.extend(response.warnings);
+        all.harmless_reasons.extend(response.harmless_reasons);
         all.plan_digest = response.plan_digest;
         progress.advance(keys);
     }
+
+    all.harmless_reasons.sort();
+    all.harmless_reasons.dedup();
     Ok(all)
 }
 
@@ -126,6 +133,7 @@ fn batches_of(plan: &Plan) -> Vec<AdoptKeysRequest> {
 fn warnings(key: &PlannedKey, configured: &[String]) -> impl Iterator<Item = String> {
     let place = key.place();
     let lacks_source = key.key_spec == "SYMMETRIC_DEFAULT" && !configured.contains(&place);
+    let lacks_public_key = key.origin == "EXTERNAL" && key.is_asymmetric() && key.public_key.is_none();
     let grants = key
         .grantees
         .iter()
@@ -140,6 +148,7 @@ fn warnings(key: &PlannedKey, configured: &[String]) -> impl Iterator<Item = Str
             (key.origin == "EXTERNAL")
                 .then(|| "the key is unusable until you import its material".to_owned()),
         )
+        .chain(lacks_public_key.then(|| UNCHECKED_IMPORT.to_owned()))
         .chain(
             lacks_source
                 .then(|| format!("old ciphertexts need [[previous_kms]] for account {place} on every node")),
@@ -151,6 +160,27 @@ fn remark(key: &PlannedKey, reason: String) -> KeyRefusal {
         key: key.arn.clone(),
         reason,
     }
+}
+
+/// Formats the warnings, with one line for all the harmless ones.
+fn warnings_text(result: &AdoptKeysResponse) -> String {
+    let (harmless, serious): (Vec<KeyRefusal>, Vec<KeyRefusal>) = result
+        .warnings
+        .iter()
+        .cloned()
+        .partition(|warning| result.harmless_reasons.binary_search(&warning.reason).is_ok());
+
+    let keys = BTreeSet::from_iter(harmless.iter().map(|warning| &warning.key));
+    let note = if keys.is_empty() {
+        String::new()
+    } else {
+        format!(
+            "Note: the policies of {} mention AWS services or actions that do not exist here. Your own callers \
+             are not affected, and --output json has the details.\n",
+            count(keys.len(), "key")
+        )
+    };
+    note + &remarks("Warning", &serious)
 }
 
 /// Formats each distinct reason with its keys.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kms_proto::admin::v1::KeyToAdopt;
 use kms_text::atomic_file;
 use serde::{Deserialize, Serialize};
@@ -42,8 +44,33 @@ pub(super) struct PlannedKey {
     /// The grantees of the key's grants, which are not copied.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) grantees: BTreeSet<String>,
+    /// The public key of an asymmetric key, against which the import of its private key is checked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) public_key: Option<PublicKey>,
     /// The text is kept as it is, because parsing it here would drop a repeated member without an error.
     pub(super) policy: Option<Box<RawValue>>,
+}
+
+/// A public key in DER, which the file has in base64.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(super) struct PublicKey(Vec<u8>);
+
+impl TryFrom<String> for PublicKey {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        match STANDARD.decode(text) {
+            Ok(der) if !der.is_empty() => Ok(Self(der)),
+            _ => Err("PublicKey is not a public key in base64"),
+        }
+    }
+}
+
+impl From<PublicKey> for String {
+    fn from(key: PublicKey) -> Self {
+        STANDARD.encode(key.0)
+    }
 }
 
 impl Plan {
@@ -84,6 +111,10 @@ impl PlannedKey {
         format!("{} in {}", part(4), part(3))
     }
 
+    pub(super) fn is_asymmetric(&self) -> bool {
+        self.key_spec != "SYMMETRIC_DEFAULT" && !self.key_spec.starts_with("HMAC_")
+    }
+
     pub(super) fn to_message(&self) -> KeyToAdopt {
         let policy = self.policy.as_deref().map_or("", RawValue::get);
         KeyToAdopt {
@@ -101,6 +132,7 @@ impl PlannedKey {
             primary_region: self.primary_region.clone(),
             replica_regions: self.replica_regions.clone(),
             material: Vec::new(),
+            public_key: self.public_key.clone().map(|key| key.0).unwrap_or_default(),
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::Progress;
-use super::plan::{Plan, PlannedKey};
+use super::plan::{Plan, PlannedKey, PublicKey};
 use crate::commands::setup::usage;
 use crate::failure::Failure;
 use crate::{output, pages};
@@ -140,6 +140,9 @@ impl Source {
             key.rotation_period_in_days =
                 (rotation["KeyRotationEnabled"] == true).then(|| period.unwrap_or(DEFAULT_PERIOD_DAYS));
         }
+        if key.skip.is_none() && key.is_asymmetric() {
+            key.public_key = self.public_key(&named).await?;
+        }
         let tags = self.list("ListResourceTags", "Tags", named.clone()).await?;
         key.tags = tags
             .iter()
@@ -158,6 +161,19 @@ impl Source {
             .await?;
         key.policy = RawValue::from_string(text(&policy["Policy"])).ok();
         Ok(())
+    }
+
+    /// Returns `None` if the key's state or policy withholds its public key. `apply` then warns.
+    async fn public_key(&self, named: &Value) -> Result<Option<PublicKey>, Error> {
+        match self.call("GetPublicKey", named).await {
+            Ok(response) => PublicKey::try_from(text(&response["PublicKey"]))
+                .map(Some)
+                .map_err(|problem| Error::Call(format!("GetPublicKey: {problem}"))),
+            Err(Error::Rejected {
+                is_temporary: false, ..
+            }) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Collects `member` from every page.

@@ -1,10 +1,10 @@
-//! Adopts the keys of a previous KMS, and records who still reads through it.
+//! Adopts the keys of a previous KMS.
 
 use super::create_key;
 use crate::commands::Outcome;
 use crate::commands::kmip::add_replica;
-use crate::limits::{ALIASES_PER_KEY_MAX, KEYS_PER_SETTLEMENT_MAX};
-use crate::model::adoption::{AWAITING_ADOPTION_POLICY, AdoptKey, RecordReaders};
+use crate::limits::ALIASES_PER_KEY_MAX;
+use crate::model::adoption::{AWAITING_ADOPTION_POLICY, AdoptKey, Adoption};
 use crate::model::key::{Alias, Key, Rotation};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::aliases::{check_account_quota, check_not_reserved, next_revision};
@@ -86,7 +86,10 @@ fn create(state: &State, proposal: &Proposal, command: &AdoptKey) -> Result<Chan
     };
     check_text_bytes(&key)?;
     shared_change(state, &mut changes, key);
-    changes.put(Row::Adoption(Arc::new(name.into())));
+    changes.put(Row::Adoption(Arc::new(Adoption {
+        public_key_sha256: command.public_key_sha256,
+        ..name.into()
+    })));
     Ok(changes)
 }
 
@@ -136,25 +139,17 @@ fn complete_replica(state: &State, command: &AdoptKey) -> Result<Changes, KmsErr
 
     let mut changes = Changes::none();
     changes.put(Row::Key(Arc::new(key)));
-    Ok(changes)
-}
 
-pub(crate) fn record_readers(state: &State, command: &RecordReaders) -> Outcome {
-    if command.keys.len() > KEYS_PER_SETTLEMENT_MAX {
-        return Err(KmsError::Validation(format!(
-            "a command can record the readers of at most {KEYS_PER_SETTLEMENT_MAX} keys"
-        )));
+    // The replica can become the primary before the first import.
+    if let Some(row) = state.adoption(&wanted.name)
+        && command.public_key_sha256.is_some()
+    {
+        changes.put(Row::Adoption(Arc::new(Adoption {
+            public_key_sha256: command.public_key_sha256,
+            ..row.clone()
+        })));
     }
-    let mut changes = Changes::none();
-    for new in &command.keys {
-        if let Some(mut row) = state.adoption(&new.key).cloned() {
-            for reader in &new.readers {
-                row.record(reader.clone());
-            }
-            changes.put(Row::Adoption(Arc::new(row)));
-        }
-    }
-    Ok((Reply::Done, changes))
+    Ok(changes)
 }
 
 impl State {

@@ -120,6 +120,7 @@ impl Comparison<'_> {
             | Row::WaitingMaterial(_)
             | Row::Adoption(_)
             | Row::PausedGrants(_)
+            | Row::ReadThrough(_)
             | Row::LostRevocation(_) => {}
         }
     }

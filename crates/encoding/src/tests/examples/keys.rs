@@ -63,6 +63,7 @@ pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
                 rotation_period_days: Some(90),
                 replicas: ["eu-west-1".parse().unwrap()].into(),
                 is_replica: true,
+                public_key_sha256: None,
             })),
         ),
         (

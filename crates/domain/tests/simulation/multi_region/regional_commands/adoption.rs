@@ -3,8 +3,8 @@
 use super::single_region_key;
 use crate::simulation::harness::world::World;
 use kms_domain::Command;
-use kms_domain::feature_level::ADOPTION_LEVEL;
-use kms_domain::model::adoption::{AdoptKey, Adoption, Reader, RecordReaders};
+use kms_domain::feature_level::{ADOPTION_LEVEL, MIGRATION_CHECKS_LEVEL};
+use kms_domain::model::adoption::{AdoptKey, Adoption, PauseReadingThrough, Reader, RecordReaders};
 
 const ADOPTED_KEYS_MAX: usize = 2;
 
@@ -21,6 +21,7 @@ pub(super) fn command(world: &mut World, here: usize) -> Option<Command> {
         rotation_period_days: world.prng.chance(30).then_some(365),
         replicas: [].into(),
         is_replica: false,
+        public_key_sha256: None,
     };
     match world.prng.below(4) {
         0 if adopted.len() < ADOPTED_KEYS_MAX => {}
@@ -42,8 +43,20 @@ pub(super) fn command(world: &mut World, here: usize) -> Option<Command> {
                 at: world.regions[here].clock(world.now_ms),
             }];
             let key = *world.prng.pick(&adopted)?;
+            if state.has_level(MIGRATION_CHECKS_LEVEL) && world.prng.chance(50) {
+                return Some(Command::PauseReadingThrough(PauseReadingThrough {
+                    region: world.regions[here].name.clone(),
+                    account: key.account,
+                    key_id: world.prng.chance(50).then_some(key.key_id),
+                    paused: world.prng.chance(50),
+                }));
+            }
             return Some(Command::RecordReaders(RecordReaders {
-                keys: vec![Adoption { key, readers }],
+                keys: vec![Adoption {
+                    readers,
+                    ..key.into()
+                }],
+                accounts: Vec::new(),
             }));
         }
     }
