@@ -23,7 +23,10 @@ pub fn aws_signature(bytes: &[u8]) -> bool {
     let scopes = ["kms", "sts"]
         .map(|service| format!("Credential={access_key}/20150830/us-east-1/{service}/aws4_request"));
     assert!(scopes.iter().any(|scope| authorization.contains(scope)));
-    assert!(headers.contains_key("host") && !headers.contains_key("x-amz-security-token"));
+    let has_token = headers
+        .get("x-amz-security-token")
+        .is_some_and(|token| !token.is_empty());
+    assert!(headers.contains_key("host") && has_token == access_key.is_temporary());
     true
 }
 

@@ -1,16 +1,16 @@
-"""Sends KMS and STS requests with the headers of each official AWS SDK, and checks the responses.
+"""Sends KMS and STS requests with the headers of each AWS SDK, ExAws and jsign, and checks the responses.
 
 Usage: sdk_request_forms.py REGION
 
 The forms of C++, Go, Java 1 and Ruby 3 follow the traffic of the programs in sdks/. The others follow the
-SDKs' source code. The program prints the name of each form that passes.
+clients' source code. The program prints the name of each form that passes.
 """
 
 import hashlib
 import json
 import sys
 import uuid
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from email.utils import parsedate_to_datetime
 from xml.etree import ElementTree
 
@@ -35,6 +35,7 @@ class Form:
     sts_content_type: str = wire.FORM
     lower_case_names: bool = False
     upper_case_id: bool = False
+    signs_token: bool = True
 
 
 FORMS = {
@@ -81,6 +82,13 @@ FORMS = {
         unsigned="Accept Accept-Encoding Content-Length User-Agent",
         empty="Accept-Encoding",
     ),
+    "ExAws": Form(
+        signed="content-type x-amz-content-sha256",
+        unsigned="content-length user-agent",
+        empty="x-amz-content-sha256",
+        lower_case_names=True,
+    ),
+    "jsign": Form(signed="Content-Type User-Agent", unsigned="Accept Connection Content-Length", signs_token=False),
 }
 
 
@@ -110,7 +118,7 @@ def header_values(form, request):
     } | dict.fromkeys(form.empty.lower().split(), "")
 
 
-def encode_head(form, request):
+def encode_head(form, request, token=None):
     """Returns the request line and the headers, signed and spelled as the SDK does."""
     signed = ["Host", "X-Amz-Date", *form.signed.split()]
     unsigned = form.unsigned.split()
@@ -118,7 +126,9 @@ def encode_head(form, request):
         signed += ["X-Amz-Target", *form.signed_only_for_kms.split()]
     else:
         unsigned += form.signed_only_for_kms.split()
-    values = header_values(form, request)
+    if token:
+        (signed if form.signs_token else unsigned).append("X-Amz-Security-Token")
+    values = header_values(form, request) | {"x-amz-security-token": token}
     request.headers = [(name, values[name.lower()]) for name in signed + unsigned]
     request.signed = sorted(name.lower() for name in signed)
     request.add("Authorization", request.sign().authorization)
@@ -128,12 +138,12 @@ def encode_head(form, request):
     return request.head(framing=False)
 
 
-def exchange(connection, form, request, status):
+def exchange(connection, form, request, status, token=None, sent_body=None):
     """Sends a request, and checks the status and the headers that the SDKs read."""
-    connection.send(encode_head(form, request))
+    connection.send(encode_head(form, request, token))
     if "expect" in form.unsigned.lower().split():
         assert connection.answer(interim=True).status == 100
-    connection.send(request.body)
+    connection.send(sent_body or request.body)
     answer = connection.answer()
     assert answer.status == status, answer
     assert answer.headers["content-type"] == (wire.JSON if request.service == "kms" else "text/xml"), answer
@@ -178,6 +188,36 @@ def check_sts(connection, caller, form):
     call("AssumeRole", 400, "ErrorResponse", ["Error/Type", "Error/Code", "Error/Message", "RequestId"])
 
 
+def start_session(connection, caller, form):
+    """Returns the caller and the token of a new session."""
+    body = f"Action=GetSessionToken&Version={API_VERSIONS['sts']}".encode()
+    document = ElementTree.fromstring(exchange(connection, form, wire.Request(caller, body, service="sts"), 200).body)
+    access_key, secret, token = (
+        document.findtext(f".//{member}", namespaces=STS_NAMESPACE)
+        for member in ("AccessKeyId", "SecretAccessKey", "SessionToken")
+    )
+    return wire.Caller(caller.region, caller.host, caller.port, access_key, secret), token
+
+
+def check_session(caller, form):
+    """A session works, but not with a changed body, another session's token, or no token."""
+    # The node rejects a wrong token before it asks for the body.
+    form = replace(form, unsigned=" ".join(name for name in form.unsigned.split() if name.lower() != "expect"))
+    with wire.Connection(caller) as connection:
+        session, token = start_session(connection, caller, form)
+        _, other_token = start_session(connection, caller, form)
+
+    def call(status, token, sent_body=None):
+        request = wire.Request(session, b'{"NumberOfBytes":16}', "GenerateRandom")
+        with wire.Connection(caller) as connection:
+            return exchange(connection, form, request, status, token, sent_body).json()
+
+    assert call(200, token)["Plaintext"]
+    assert call(400, token, b'{"NumberOfBytes":32}')["__type"] == "InvalidSignatureException"
+    assert call(400, other_token)["__type"] == "UnrecognizedClientException"
+    assert call(400, None)["__type"] == "UnrecognizedClientException"
+
+
 def main(region):
     caller = wire.caller(region)
     for name, form in FORMS.items():
@@ -185,6 +225,7 @@ def main(region):
             with wire.Connection(caller) as connection:
                 check_kms(connection, caller, form)
                 check_sts(connection, caller, form)
+            check_session(caller, form)
         except Exception as error:
             error.add_note(f"The request had the form of {name}.")
             raise

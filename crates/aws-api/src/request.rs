@@ -82,7 +82,7 @@ pub(crate) fn check_method_and_uri(parts: &Parts, protocol: AwsService) -> Resul
         return Err(Refusal::WrongEndpoint("The request path must be /."));
     }
     match parts.uri.query() {
-        None => Ok(()),
+        None | Some("") => Ok(()),
         Some(query) if query.contains("X-Amz-Signature") => Err(Refusal::Incomplete(
             "Only GetCallerIdentity may be presigned; sign the headers.".to_owned(),
         )),
@@ -200,12 +200,7 @@ mod tests {
                 "The request must not have a query string."
             ))
         );
-        assert_eq!(
-            refused("POST", "/?"),
-            Err(Refusal::WrongEndpoint(
-                "The request must not have a query string."
-            ))
-        );
+        assert_eq!(refused("POST", "/?"), Ok(()));
         let presigned = "/?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Signature=00";
         assert!(matches!(refused("POST", presigned), Err(Refusal::Incomplete(_))));
     }

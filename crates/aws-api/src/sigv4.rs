@@ -1,14 +1,15 @@
 //! Verifies AWS Signature Version 4. Only GetCallerIdentity may be [`presigned`].
 //!
 //! 1. [`auth_headers`] checks the format, scope and age of the authentication headers, before the body is
-//!    read. It rejects repeated ones, takes the time only from X-Amz-Date, and requires a session token
-//!    exactly for temporary access keys.
+//!    read. It requires a session token exactly for temporary access keys.
 //! 2. [`signing_keys`] derives the key for the signature's day, region and service.
-//! 3. [`verify()`] checks the signature over the [`canonical_request`]. It must cover the body, `host` and the
-//!    `x-amz-*` headers. Otherwise a signature for DescribeKey could also be valid for ScheduleKeyDeletion.
-//!    `content-type` may be unsigned: it only selects a service, which must be that of the signed scope.
+//! 3. [`verify()`] checks the signature over the [`canonical_request`]. It must cover the body, `host` and
+//!    `x-amz-target`.
 //! 4. [`replays`] lets each signature make one change. SigV4 itself would let anyone who captured a request
 //!    resend it for five minutes.
+//!
+//! Clients are written against AWS, so the verifier refuses a request only if AWS does, or to prevent a specific
+//! harm. `docs/reference/http.md` gives the reason for each refusal, and a new one needs a row there.
 //!
 //! [`presented_request`] applies S3's rules to the requests that services present to ActForCaller.
 //!

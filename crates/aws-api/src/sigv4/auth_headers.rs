@@ -5,24 +5,25 @@
 
 use super::{AwsService, Presigned, signing_time};
 use crate::refusal::Refusal;
-use http::header::{AUTHORIZATION, HOST};
+use http::header::{AUTHORIZATION, DATE, HOST};
 use http::{HeaderMap, HeaderName};
 use jiff::civil::Date;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
+use std::borrow::Cow;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TERMINATOR: &str = "aws4_request";
 pub(super) static X_AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
 pub(super) static SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
-/// Headers that affect how a request is handled, and would be ambiguous if they were repeated.
-const AT_MOST_ONCE: [&str; 8] = [
+/// The headers that the node acts on. If one were repeated, a proxy in front of the node could check or log
+/// another value than the one that takes effect.
+const AT_MOST_ONCE: [&str; 7] = [
     "host",
     "content-type",
     "content-length",
     "x-amz-date",
     "x-amz-target",
-    "x-amz-content-sha256",
     "x-amz-security-token",
     kms_service::call::REQUEST_ID_HEADER,
 ];
@@ -40,7 +41,7 @@ pub(crate) struct AuthHeaders {
     pub(crate) session_token: Option<String>,
     /// The service in the credential scope.
     pub(crate) service: AwsService,
-    /// The time in X-Amz-Date.
+    /// The time in X-Amz-Date, or else in Date.
     pub(crate) signed_at: jiff::Timestamp,
     /// The names of the signed headers, separated by semicolons.
     pub(super) signed_headers: String,
@@ -54,7 +55,7 @@ impl AuthHeaders {
         signing_time::scope_date(self.signed_at)
     }
 
-    /// Returns X-Amz-Date in milliseconds since 1970. The skew check has excluded earlier dates.
+    /// Returns the signing time in milliseconds since 1970. The skew check has excluded earlier dates.
     pub(super) fn signed_at_ms(&self) -> u64 {
         u64::try_from(self.signed_at.as_millisecond()).unwrap_or_default()
     }
@@ -111,12 +112,15 @@ pub(crate) fn parse_auth_headers(
 
     let parameters = Parameters::read(authorization)?;
     let date = signed_date(headers)?;
-    let signed_at = signing_time::parse(date).ok_or_else(|| malformed_date(date))?;
+    let signed_at = signing_time::parse(&date).ok_or_else(|| malformed_date(&date))?;
     signing_time::check_clock_skew(signed_at, presigned, now)?;
 
-    let access_key = access_key_in_scope(parameters.credential, service, region, date)?;
+    let access_key = access_key_in_scope(parameters.credential, service, region, &date)?;
+
+    // Some clients send an empty token when AWS_SESSION_TOKEN is set but empty.
     let session_token = headers
         .get(&SECURITY_TOKEN)
+        .filter(|token| !token.is_empty())
         .map(|token| token.to_str().unwrap_or_default());
     // Temporary access keys require a token, and other keys must not have one.
     if access_key.is_temporary() != session_token.is_some() {
@@ -154,8 +158,8 @@ struct Parameters<'a> {
 }
 
 impl<'a> Parameters<'a> {
-    /// Requires exactly one Credential, SignedHeaders and Signature, in any order. The list of signed headers
-    /// is checked during verification.
+    /// Requires exactly one Credential, SignedHeaders and Signature, in any order, and ignores other
+    /// parameters. The list of signed headers is checked during verification.
     fn read(authorization: &'a str) -> Result<Self, Refusal> {
         let (algorithm, rest) = authorization.split_once(' ').unwrap_or((authorization, ""));
         if algorithm != ALGORITHM {
@@ -179,12 +183,7 @@ impl<'a> Parameters<'a> {
                 "Credential" => &mut credential,
                 "SignedHeaders" => &mut signed_headers,
                 "Signature" => &mut signature,
-                _ => {
-                    return Err(incomplete(format!(
-                        "'{}' is not a parameter of the Authorization header.",
-                        echo(name)
-                    )));
-                }
+                _ => continue,
             };
             let earlier = slot.replace(value);
             if earlier.is_some() {
@@ -211,14 +210,18 @@ fn missing(parameter: &str) -> Refusal {
     incomplete(format!("Authorization header requires '{parameter}' parameter."))
 }
 
-/// Returns the value of X-Amz-Date.
-fn signed_date(headers: &HeaderMap) -> Result<&str, Refusal> {
-    match headers.get(&X_AMZ_DATE) {
-        Some(value) => Ok(value.to_str().unwrap_or_default()),
-        None => Err(incomplete(
-            "Authorization header requires existence of a 'X-Amz-Date' header.",
-        )),
+/// Returns the signing time as it appears in the string to sign. It comes from X-Amz-Date, or else from Date,
+/// which may also have HTTP's usual format.
+pub(super) fn signed_date(headers: &HeaderMap) -> Result<Cow<'_, str>, Refusal> {
+    if let Some(value) = headers.get(&X_AMZ_DATE) {
+        return Ok(value.to_str().unwrap_or_default().into());
     }
+
+    let value = headers.get(DATE).ok_or_else(|| {
+        incomplete("Authorization header requires existence of either a 'X-Amz-Date' or a 'Date' header.")
+    })?;
+    let text = value.to_str().unwrap_or_default();
+    Ok(signing_time::from_http_date(text).map_or(Cow::Borrowed(text), Cow::Owned))
 }
 
 fn malformed_date(date: &str) -> Refusal {

@@ -28,18 +28,15 @@ pub(super) fn hash(parts: &Parts, query: &str, signed_headers: &[&str], body_sha
     to_hex(hasher.finalize().into())
 }
 
-/// Appends a header's line, with repeated values joined by commas. An absent header has no line, so that it
-/// differs from an empty one.
+/// Appends a header's line, with repeated values joined by commas. An absent header counts as empty, because
+/// some HTTP libraries and proxies drop empty headers.
 fn append_header(hasher: &mut Sha256, name: &str, headers: &HeaderMap) {
-    let mut values = headers.get_all(name).iter();
-    let Some(first) = values.next() else {
-        return;
-    };
     hasher.update(name.as_bytes());
     hasher.update(b":");
-    append_value(hasher, first.as_bytes());
-    for value in values {
-        hasher.update(b",");
+    for (index, value) in headers.get_all(name).iter().enumerate() {
+        if index > 0 {
+            hasher.update(b",");
+        }
         append_value(hasher, value.as_bytes());
     }
     hasher.update(b"\n");

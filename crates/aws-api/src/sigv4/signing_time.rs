@@ -1,8 +1,9 @@
-//! Parses the time in X-Amz-Date, and compares it with the node's clock.
+//! Parses the time of a signature, and compares it with the node's clock.
 
 use super::Presigned;
 use crate::refusal::Refusal;
 use jiff::civil::{Date, DateTime};
+use jiff::fmt::rfc2822::DateTimeParser;
 use jiff::tz::Offset;
 use kms_domain::vocabulary::Timestamp;
 
@@ -18,6 +19,12 @@ pub(super) fn parse(text: &str) -> Option<jiff::Timestamp> {
     let civil = DateTime::new(year, month, day, hour, minute, second, 0).ok()?;
     // The last hours of the year 9999 are well-formed, but beyond the range of a timestamp.
     Some(Offset::UTC.to_timestamp(civil).unwrap_or(jiff::Timestamp::MAX))
+}
+
+/// Converts a time such as `Fri, 27 Nov 2026 08:15:30 GMT` to the basic format.
+pub(super) fn from_http_date(text: &str) -> Option<String> {
+    let time = DateTimeParser::new().parse_timestamp(text).ok()?;
+    Some(basic_format(time.as_millisecond()))
 }
 
 /// Parses exactly `N` two-digit decimal numbers.

@@ -5,6 +5,7 @@ mod differential;
 mod key_cache;
 mod malformed_headers;
 mod signatures;
+mod unusual_clients;
 
 use super::*;
 use crate::api::parse_request_head;

@@ -1,6 +1,6 @@
 //! Verifies a request's signature with a signing key.
 
-use super::auth_headers::{AuthHeaders, X_AMZ_DATE};
+use super::auth_headers::{AuthHeaders, signed_date};
 use super::{AwsService, Presigned, SigningKey, canonical_request, query_string, signing_time};
 use crate::refusal::Refusal;
 use bytes::Bytes;
@@ -25,8 +25,7 @@ pub(crate) struct Signed<'a> {
 /// Verifies the signature in `auth`, comparing it in constant time.
 ///
 /// # Errors
-/// If the signature is wrong, has expired or omits a required header, or the declared hash does not match the
-/// body.
+/// If the signature is wrong, has expired or omits a required header.
 pub(crate) fn verify<'a>(
     parts: &'a Parts,
     body: Bytes,
@@ -35,59 +34,48 @@ pub(crate) fn verify<'a>(
     now: Timestamp,
 ) -> Result<Signed<'a>, Refusal> {
     signing_time::check_clock_skew(auth.signed_at, Presigned::of(parts), now)?;
+
+    // The signature must cover the body that has arrived, whatever x-amz-content-sha256 declares.
     let body_sha256 = canonical_request::sha256_hex(&body);
-    check_payload_hash(&parts.headers, &body_sha256)?;
     let mut signed_headers: Vec<&str> = Vec::with_capacity(parts.headers.keys_len());
     signed_headers.extend(auth.signed_headers.split(';'));
     signed_headers.sort_unstable();
-    let result = check_signed_headers(&signed_headers, parts, auth.service)
+
+    let result = check_signed_headers(&signed_headers, auth.service)
         .and_then(|()| check_signature(parts, &signed_headers, &body_sha256, &auth.signature, key));
     if let Err(refusal) = result {
-        // A stray `%` is accepted if it was signed as `%25`. Otherwise it is the likely cause of the failure.
+        // Neither a stray `%` nor a wrong declared hash invalidates a signature, but each is a likely cause.
         query_string::check_escapes(parts.uri.query().unwrap_or_default())?;
+        check_declared_hash(&parts.headers, &body_sha256)?;
         return Err(refusal);
     }
     Ok(Signed { parts, body })
 }
 
 /// Checks that `signed`, which must be sorted, names every header that has to be signed, and none twice.
-fn check_signed_headers(signed: &[&str], parts: &Parts, service: AwsService) -> Result<(), Refusal> {
+///
+/// The other headers need no signature. The time is part of the string to sign, a session token is valid only
+/// for its own access key, and `content-type` only selects a service, which must be that of the signed scope.
+fn check_signed_headers(signed: &[&str], service: AwsService) -> Result<(), Refusal> {
     if !signed.contains(&"host") {
         return Err(Refusal::Mismatch(
             "'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.".to_owned(),
         ));
     }
-    let in_query: &[&str] = match Presigned::of(parts) {
-        Some(_) => &["x-amz-date", "x-amz-security-token"],
-        None => {
-            require_signed("x-amz-date", signed)?;
-            &[]
-        }
-    };
-    // The query protocol has its operation in the body or the query string, which are always signed.
-    if service.is_json() {
-        require_signed("x-amz-target", signed)?;
+
+    // Otherwise a signature for DescribeKey would also be valid for ScheduleKeyDeletion. The query protocol has
+    // its operation in the body or the query string, which are always signed.
+    if service.is_json() && !signed.contains(&"x-amz-target") {
+        return Err(Refusal::Mismatch(
+            "'x-amz-target' must be a 'SignedHeader' in the AWS Authorization.".to_owned(),
+        ));
     }
-    // The SDK for .NET does not sign its user agent, which no operation reads.
-    for name in parts.headers.keys().map(HeaderName::as_str) {
-        if name.starts_with("x-amz-") && name != "x-amz-user-agent" && !in_query.contains(&name) {
-            require_signed(name, signed)?;
-        }
-    }
+
     // Repeating a name would make the node hash a long value thousands of times.
     if !signed.is_sorted_by(|before, name| before < name) {
         return Err(mismatch());
     }
     Ok(())
-}
-
-fn require_signed(name: &str, signed: &[&str]) -> Result<(), Refusal> {
-    if signed.binary_search(&name).is_ok() {
-        return Ok(());
-    }
-    Err(Refusal::Mismatch(format!(
-        "'{name}' must be a 'SignedHeader' in the AWS Authorization."
-    )))
 }
 
 /// Checks a signature that covers `signed_headers`, which must be sorted.
@@ -98,7 +86,7 @@ pub(super) fn check_signature(
     signature: &[u8; 32],
     key: &SigningKey,
 ) -> Result<(), Refusal> {
-    let date = parts.headers.get(&X_AMZ_DATE).ok_or_else(mismatch)?;
+    let date = signed_date(&parts.headers)?;
     let matches_with = |query: &str| {
         let request_hash = canonical_request::hash(parts, query, signed_headers, body_sha256);
         key.verifies(date.as_bytes(), &request_hash, signature)
@@ -122,14 +110,14 @@ fn mismatch() -> Refusal {
     Refusal::Mismatch(MISMATCH.to_owned())
 }
 
-/// Checks that a declared body hash matches the body. S3's `UNSIGNED-PAYLOAD` and streaming values are
-/// rejected, because they would leave the call's parameters unsigned.
-fn check_payload_hash(headers: &HeaderMap, body_sha256: &[u8]) -> Result<(), Refusal> {
+/// Explains a wrong signature whose request declares the hash of another body, or S3's `UNSIGNED-PAYLOAD`.
+fn check_declared_hash(headers: &HeaderMap, body_sha256: &[u8]) -> Result<(), Refusal> {
     match headers.get(&CONTENT_SHA256) {
-        None => Ok(()),
-        Some(declared) if declared.as_bytes() == body_sha256 => Ok(()),
-        Some(_) => Err(Refusal::Mismatch(
-            "The 'x-amz-content-sha256' header is not the SHA-256 of the request's body.".to_owned(),
-        )),
+        Some(declared) if !declared.is_empty() && declared.as_bytes() != body_sha256 => {
+            Err(Refusal::Mismatch(
+                "The 'x-amz-content-sha256' header is not the SHA-256 of the request's body.".to_owned(),
+            ))
+        }
+        _ => Ok(()),
     }
 }

@@ -1,6 +1,7 @@
 //! Compares the verifier with the library `scratchstack-aws-signature` on random requests.
 //!
-//! The requests avoid the cases in which the two differ on purpose, which `signatures.rs` covers.
+//! The requests avoid the cases in which the two differ on purpose, which `signatures.rs` and
+//! `unusual_clients.rs` cover.
 
 use super::*;
 use rand::rngs::StdRng;
@@ -44,7 +45,7 @@ const ALTERATIONS: &[fn(&mut ReceivedRequest)] = &[
     |r| r.set("x-amz-api-version", "a"),
     |r| r.set("date", "20150830T123601Z"),
     |r| r.add("my-header", ""),
-    |r| drop(r.parts.headers.remove("my")),
+    |r| remove_unless_empty(r, "my"),
     |r| drop(r.parts.headers.remove("x-amz-target")),
     |r| edit_authorization(r, "content-type;", ""),
     |r| edit_authorization(r, ";host", ""),
@@ -62,6 +63,16 @@ const ALTERATIONS: &[fn(&mut ReceivedRequest)] = &[
     |r| extend_query(r, "&%4=1"),
     |r| extend_query(r, "%4z"),
 ];
+
+fn remove_unless_empty(request: &mut ReceivedRequest, name: &str) {
+    let headers = &mut request.parts.headers;
+    if headers
+        .get(name)
+        .is_some_and(|value| !value.as_bytes().trim_ascii().is_empty())
+    {
+        headers.remove(name);
+    }
+}
 
 fn edit_authorization(request: &mut ReceivedRequest, from: &str, to: &str) {
     let edited = request.authorization().replace(from, to);
@@ -153,7 +164,7 @@ async fn verify_with_library(request: ReceivedRequest, service: &str) -> Result<
         std::future::ready(response.map_err(BoxError::from))
     };
     let mut keys = service_for_signing_key_fn(signing_key);
-    let mut required = VecSignedHeaderRequirements::new(&["host", "x-amz-date"], &[] as &[&str], &["x-amz-"]);
+    let mut required = VecSignedHeaderRequirements::new(&["host"], &[] as &[&str], &[] as &[&str]);
     if service == "kms" {
         required.add_always_present("x-amz-target");
     }

@@ -34,10 +34,6 @@ fn malformed_authorization_header_is_rejected_with_the_cause() {
             "Authorization header has more than one 'Signature' parameter.",
         ),
         (
-            format!("{right}, Other=1"),
-            "'Other' is not a parameter of the Authorization header.",
-        ),
-        (
             format!("{right}, junk"),
             "'junk' not a valid key=value pair (missing equal-sign) in Authorization header.",
         ),
@@ -102,7 +98,7 @@ fn date_in_any_other_format_is_rejected() {
     }
     let mut fallback = describe_key().sign();
     fallback.parts.headers.remove("x-amz-date");
-    fallback.set("date", "20150830T123600Z");
+    fallback.set("date", "yesterday");
     assert!(summary(fallback.verified()).starts_with("IncompleteSignatureException"));
 }
 

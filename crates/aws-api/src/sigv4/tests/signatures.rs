@@ -75,7 +75,7 @@ type Alteration = (&'static str, fn(&mut ReceivedRequest), &'static str);
 
 #[test]
 fn request_altered_after_signing_is_rejected_with_the_cause() {
-    let alterations: [Alteration; 19] = [
+    let alterations: [Alteration; 18] = [
         (
             "method",
             |r| r.parts.method = Method::PUT,
@@ -109,7 +109,8 @@ fn request_altered_after_signing_is_rejected_with_the_cause() {
         (
             "no date",
             |r| drop(r.parts.headers.remove("x-amz-date")),
-            "IncompleteSignatureException: Authorization header requires existence of a 'X-Amz-Date' header.",
+            "IncompleteSignatureException: Authorization header requires existence of either a 'X-Amz-Date' or a \
+             'Date' header.",
         ),
         (
             "two dates",
@@ -145,11 +146,6 @@ fn request_altered_after_signing_is_rejected_with_the_cause() {
             "no target",
             |r| drop(r.parts.headers.remove("x-amz-target")),
             MISMATCH,
-        ),
-        (
-            "an unsigned x-amz header",
-            |r| r.set("x-amz-api-version", "x"),
-            "InvalidSignatureException: 'x-amz-api-version' must be a 'SignedHeader' in the AWS Authorization.",
         ),
         (
             "a session token",
@@ -225,18 +221,11 @@ fn signature_with_wrong_scope_or_key_is_rejected() {
 
 #[test]
 fn signature_that_omits_a_required_header_is_rejected() {
-    for (left_out, signed) in [
-        ("x-amz-target", vec!["content-type", "host", "x-amz-date"]),
-        ("x-amz-date", vec!["content-type", "host", "x-amz-target"]),
-    ] {
-        let signing = describe_key().with(|s| s.signed = signed);
-        assert_eq!(
-            summary(signing.sign().verified()),
-            format!(
-                "InvalidSignatureException: '{left_out}' must be a 'SignedHeader' in the AWS Authorization."
-            )
-        );
-    }
+    let signing = describe_key().with(|s| s.signed.retain(|name| *name != "x-amz-target"));
+    assert_eq!(
+        summary(signing.sign().verified()),
+        "InvalidSignatureException: 'x-amz-target' must be a 'SignedHeader' in the AWS Authorization."
+    );
     let signing = describe_key().with(|s| s.signed.retain(|name| *name != "host"));
     assert_eq!(
         summary(signing.sign().verified()),
