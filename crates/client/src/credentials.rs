@@ -1,6 +1,11 @@
 //! Credentials in the format of `~/.aws/credentials`. Clients read the file for every call, so another
 //! program can keep temporary credentials in it up to date.
 
+mod environment;
+mod process;
+
+pub use environment::aws_credentials_from_environment;
+
 use crate::{Error, Result};
 use aws_credential_types::Credentials;
 use kms_text::secret_file;
@@ -18,56 +23,59 @@ pub fn read_aws_credentials(path: &Path, profile: Option<&str>) -> Result<Creden
         .map_err(|problem| Error::File(format!("credentials file {} {problem}", path.display())))
 }
 
-/// Finds an access key as the AWS CLI does: in the variables, or else in a profile of the credentials file.
-///
-/// # Errors
-/// If the variables are incomplete, or the file has no usable profile.
-pub fn aws_credentials_from_environment() -> Result<Credentials> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    match (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) {
-        (Some(id), Some(secret)) => Ok(Credentials::from_keys(id, secret, variable("AWS_SESSION_TOKEN"))),
-        (None, None) => {
-            let path = variable("AWS_SHARED_CREDENTIALS_FILE")
-                .unwrap_or_else(|| variable("HOME").unwrap_or_default() + "/.aws/credentials");
-            read_aws_credentials(
-                Path::new(&path),
-                Some(variable("AWS_PROFILE").as_deref().unwrap_or("default")),
-            )
-        }
-        _ => Err(Error::Invalid(
-            "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither".to_owned(),
-        )),
-    }
+/// A setting in a credentials file or a configuration file.
+struct Setting<'a> {
+    profile: &'a str,
+    name: &'a str,
+    /// The rest of the line, including any comment.
+    value: &'a str,
 }
 
-/// Parses the file. It also accepts settings without a section, and shell assignments.
-fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
-    let mut section = "default";
+/// Splits a file into its settings. It also accepts settings without a section, and shell assignments.
+fn settings(text: &str) -> Vec<Setting<'_>> {
+    let mut profile = "default";
     let mut settings = Vec::new();
     for line in text.split(['\r', '\n']).map(str::trim) {
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            section = name.trim().trim_start_matches("profile ").trim();
+            profile = name.trim().trim_start_matches("profile ").trim();
         } else if !line.starts_with(['#', ';'])
             && let Some((name, value)) = line.split_once('=')
         {
-            // No value contains a space, so what follows one is a comment.
-            let value = value.split_whitespace().next().unwrap_or_default();
-            settings.push((
-                section,
-                name.trim_start_matches("export ").trim(),
-                value.trim_matches(['"', '\'']),
-            ));
+            settings.push(Setting {
+                profile,
+                name: name.trim_start_matches("export ").trim(),
+                value: value.trim(),
+            });
         }
     }
+    settings
+}
 
-    let first = settings.first().map(|(section, ..)| *section);
-    let only = first.filter(|first| settings.iter().all(|(section, ..)| section == first));
+/// Returns the values of one of a profile's settings, starting with the last.
+fn values<'a>(settings: &[Setting<'a>], profile: &str, name: &str) -> impl Iterator<Item = &'a str> {
+    let matching = settings
+        .iter()
+        .filter(move |setting| setting.profile == profile && setting.name.eq_ignore_ascii_case(name));
+    matching.rev().map(|setting| setting.value)
+}
+
+/// Returns the first word of a value, without quotes. No credential contains a space, so the rest is a comment.
+fn first_word(value: &str) -> &str {
+    let word = value.split_whitespace().next().unwrap_or_default();
+    word.trim_matches(['"', '\''])
+}
+
+/// Finds a profile's access key in the text of a file.
+fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
+    let settings = settings(text);
+    let first = settings.first().map(|setting| setting.profile);
+    let only = first.filter(|first| settings.iter().all(|setting| setting.profile == *first));
     let profile = profile.or(only).unwrap_or("default");
-    let find = |wanted: &str| {
-        let mut candidates = settings.iter().rev().filter(|(section, ..)| *section == profile);
-        let found =
-            candidates.find(|(_, name, value)| name.eq_ignore_ascii_case(wanted) && !value.is_empty());
-        found.map(|(.., value)| *value)
+
+    let find = |name: &'static str| {
+        values(&settings, profile, name)
+            .map(first_word)
+            .find(|word| !word.is_empty())
     };
     let require = |name| find(name).ok_or_else(|| format!("has no {name} in the profile {profile:?}"));
 

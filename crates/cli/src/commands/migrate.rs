@@ -26,7 +26,7 @@ pub(crate) enum MigrateCommand {
     /// Read one account and region of AWS KMS, write a plan, and check it against this region
     #[command(after_help = "\
 This changes nothing in either service. The credentials come from AWS_ACCESS_KEY_ID and its companions, or from
-AWS_PROFILE in the credentials file. See docs/guides/migration.md.
+AWS_PROFILE, which may have a credential_process. See docs/guides/migration.md.
 
 Example:
   kmsctl migrate plan --out plan.json")]

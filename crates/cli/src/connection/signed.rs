@@ -151,10 +151,17 @@ impl SignedClient {
     }
 
     async fn post(&self, service: &str, headers: &[(&str, &str)], body: String) -> Result<Bytes, Status> {
+        // A long command can outlast the credentials of a credential_process.
+        let credentials = match self.credentials.expiry() {
+            Some(_) => aws_credentials_from_environment()
+                .map_err(|error| Status::invalid_argument(error.to_string()))?,
+            None => self.credentials.clone(),
+        };
+
         let request = signed_post(
             &self.url,
             (&self.region, service),
-            &self.credentials.clone().into(),
+            &credentials.into(),
             headers,
             body.into(),
         )
