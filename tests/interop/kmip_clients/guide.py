@@ -23,6 +23,9 @@ KMIP_PORT = int(os.environ["KMIP_PORT"])
 SPARE_PORT = int(os.environ["SPARE_PORT"])
 REPLACEMENTS = {
     "old-kms.internal:5696": f"localhost:{SPARE_PORT + 1}",
+    "old-kms.internal": "localhost",
+    "5697": str(SPARE_PORT + 2),
+    "/etc/pykmip": os.getcwd(),
     "kms.us-east-1.internal": "localhost",
     "5696": str(KMIP_PORT),
     "db.internal:27017": f"127.0.0.1:{SPARE_PORT}",

@@ -115,6 +115,20 @@ async fn mongodb_decrypts_after_an_import_from_pykmip_and_a_restore() -> anyhow:
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pykmip_with_an_rsa_certificate_is_imported_as_the_error_says() -> anyhow::Result<()> {
+    if !has_tools("import with an RSA certificate", &[KMIP_PYTHON]) {
+        return Ok(());
+    }
+    let cluster = start("kmip-rsa-source", &[REGION], 1).await?;
+    let kmsctl = cluster.binaries().kmsctl.display().to_string();
+    Scripts::new(&cluster, KMIP_PYTHON)?
+        .run("rsa_source.py", &[kmsctl])
+        .await?;
+    cluster.passed();
+    Ok(())
+}
+
 /// The source is another scope. In the long tier, it has more objects than one Locate returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_import_is_repeated_and_reports_a_taken_identifier() -> anyhow::Result<()> {

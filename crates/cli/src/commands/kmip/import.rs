@@ -21,7 +21,9 @@ use crate::output::{self, Format};
 const USERNAME_AND_PASSWORD: u32 = 1;
 
 const TLS_REQUIREMENTS: &str = "The server must accept the client's certificate, and offer TLS 1.3, or TLS 1.2 \
-    with ECDHE and AES-GCM. PyKMIP's server needs an ECDSA certificate for that.";
+    with ECDHE and AES-GCM. PyKMIP's server cannot do that with an RSA certificate: run a second pykmip-server on \
+    the same database, with auth_suite=TLS1.2 and a temporary ECDSA certificate. \"Moving from PyKMIP\" in \
+    docs/guides/kmip.md has the commands.";
 
 /// Arguments of `kmsctl kmip import`.
 #[derive(Args, Debug)]
