@@ -1,6 +1,6 @@
 //! Installing, setting up and monitoring a cluster.
 
-mod dev_server;
+pub(crate) mod dev_server;
 mod kmip;
 mod logging;
 mod monitoring;

@@ -112,6 +112,11 @@ pub fn exception(status: &Status) -> String {
         .unwrap_or_default()
 }
 
+/// Formats a status as its AWS exception and message, without the gRPC metadata.
+pub(crate) fn rejection(status: &Status) -> anyhow::Error {
+    anyhow::anyhow!("{} {}", exception(status), status.message())
+}
+
 /// Returns whether a call that failed with this status may still have taken effect.
 pub fn is_unknown(status: &Status) -> bool {
     matches!(

@@ -1,5 +1,6 @@
 //! `kmsd dev`: short-lived single-node regions for developing and testing applications.
 
+mod adoption;
 mod any_credentials;
 mod banner;
 mod fixed_key;

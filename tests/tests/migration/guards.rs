@@ -53,6 +53,13 @@ async fn production_node_rejects_chosen_material_and_any_credentials() -> anyhow
     let unknown = Credentials::from_keys("test", "test", None);
     let response = client.kms(&unknown, "ListKeys", &json!({})).await?;
     assert_eq!(response["__type"], "UnrecognizedClientException");
+
+    // An emulator's tag is an ordinary tag.
+    let chosen = uuid::Uuid::new_v4().to_string();
+    let request = json!({ "Tags": [{ "TagKey": "_custom_id_", "TagValue": chosen }] });
+    let response = client.kms(&credentials, "CreateKey", &request).await?;
+    let key_id = response["KeyMetadata"]["KeyId"].as_str();
+    assert!(key_id.is_some_and(|id| id != chosen), "{response}");
     cluster.passed();
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! `kmsd dev` and the local cluster's demo: the ways to try Concord KMS on one machine.
 
 mod demo;
+mod emulator;
 mod fixtures;
 mod kmip;
 mod options;
@@ -23,13 +24,13 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// A running `kmsd dev`, which is killed on drop.
-struct Dev {
+pub(crate) struct Dev {
     child: Child,
     exports: Vec<(String, String)>,
 }
 
 impl Dev {
-    fn start(ports: &PortBlock, arguments: &[&str]) -> anyhow::Result<Self> {
+    pub(crate) fn start(ports: &PortBlock, arguments: &[&str]) -> anyhow::Result<Self> {
         Self::start_with(ports, arguments, Stdio::inherit())
     }
 
@@ -81,6 +82,12 @@ impl Dev {
             .credentials_provider(Credentials::from_keys(id, secret, None))
             .http_client(aws_smithy_http_client::Builder::new().build_http());
         Ok(Client::from_conf(config.build()))
+    }
+
+    /// Stops the server, and waits until its nodes have exited.
+    pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
+        self.signal(Signal::SIGTERM)?;
+        self.wait_for_exit().await
     }
 
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {

@@ -92,7 +92,7 @@ impl Forwarder {
             .collect()
     }
 
-    /// Forwards connections until the result is dropped. With a `substitute`, it signs requests with foreign credentials again.
+    /// Forwards connections until the result is dropped. With a `substitute`, they pass through a [`SigningProxy`].
     pub(super) fn serve(
         &self,
         cluster: &Cluster,
@@ -102,7 +102,7 @@ impl Forwarder {
         let mut tasks = JoinSet::new();
         for (listener, node) in self.0.iter().zip(cluster.nodes()) {
             let proxy = substitute
-                .map(|key| SigningProxy::new(port(&node), key))
+                .map(|key| SigningProxy::new(cluster, &node.region, key))
                 .transpose()?;
             tasks.spawn(accept(Arc::clone(listener), port(&node), proxy));
         }

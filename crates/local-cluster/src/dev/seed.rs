@@ -3,13 +3,14 @@
 //! A key is identified by its id or, if that is random, by its first alias. A key that exists is reused and
 //! only its missing aliases and replicas are added.
 
-use crate::client::{Kms, exception};
+use super::adoption::{self, SYMMETRIC};
+use crate::client::{Kms, rejection};
 use crate::cluster::Cluster;
 use crate::files::read_toml;
 use crate::forming::READY_WITHIN;
 use crate::wait::until;
 use anyhow::Context;
-use kms_proto::admin::v1::{AdoptKeysRequest, KeyToAdopt};
+use kms_proto::admin::v1::KeyToAdopt;
 use kms_proto::kms::v1::{
     CreateAliasRequest, CreateKeyRequest, DescribeKeyRequest, KeyMetadata, ReplicateKeyRequest, Tag,
 };
@@ -21,7 +22,7 @@ use std::path::Path;
 pub const SEED_EXAMPLE: &str = r#"[[keys]]
 aliases = ["alias/app"]          # Required without key_id. The first then identifies the key on later starts
 key_id = "0d5c1e52-7a41-4c0e-9b53-6f1d2a9e8c37"   # Or mrk- and 32 hexadecimal digits. Default: random
-# material = "9f2c..."           # With key_id: hexadecimal, or a private key in PEM. Default: random
+# material = "9f2c..."           # With key_id: hexadecimal, base64, or a private key in PEM. Default: random
 description = "Application data"
 key_spec = "SYMMETRIC_DEFAULT"   # As in CreateKey
 key_usage = "ENCRYPT_DECRYPT"    # As in CreateKey
@@ -31,8 +32,6 @@ replicas = []                    # Regions that get a replica with the same alia
 multi_region = false             # Default: true with replicas, or with an mrk- id
 # policy = '''{ ... }'''         # Key policy in JSON. Default: the account has full access
 "#;
-
-const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
 
 /// The contents of a seed file.
 #[derive(Default, Deserialize)]
@@ -234,14 +233,11 @@ impl SeedKey {
 
     /// Creates the key with its chosen id, unless it exists.
     async fn adopt(&self, cluster: &Cluster, id: &str) -> anyhow::Result<()> {
-        let usage = self
-            .key_usage
-            .as_deref()
-            .or((self.spec() == SYMMETRIC).then_some("ENCRYPT_DECRYPT"));
         let key = KeyToAdopt {
-            arn: format!("arn:aws:kms:{}:{}:key/{id}", self.region, cluster.plan().account),
+            arn: adoption::key_arn(cluster, &self.region, id),
             key_spec: self.spec().to_owned(),
-            key_usage: usage.context("this key_spec needs a key_usage")?.to_owned(),
+            key_usage: adoption::key_usage(self.spec(), self.key_usage.as_deref())
+                .context("this key_spec needs a key_usage")?,
             origin: "AWS_KMS".to_owned(),
             description: self.description.clone().unwrap_or_default(),
             policy: self.policy.clone().unwrap_or_default(),
@@ -252,30 +248,7 @@ impl SeedKey {
             material: self.material()?,
             ..Default::default()
         };
-        let request = AdoptKeysRequest {
-            keys: vec![key],
-            development: true,
-            ..Default::default()
-        };
-        let admin = cluster.admin(&cluster.leader(&self.region).await?)?;
-        // The other regions must respond, and one may just have restarted.
-        let response = until("the key's adoption", READY_WITHIN, || async {
-            admin
-                .clone()
-                .adopt_keys(request.clone())
-                .await
-                .map_err(|status| rejection(&status))
-        })
-        .await?
-        .into_inner();
-        if let Some(rejected) = response.rejected.first() {
-            anyhow::bail!("{}", rejected.reason);
-        }
-        anyhow::ensure!(
-            response.deleted_key_arns.is_empty(),
-            "the key was deleted. Use another key_id, or an empty --folder"
-        );
-        Ok(())
+        adoption::adopt(cluster, &self.region, key).await
     }
 
     async fn create(&self, kms: &mut Kms) -> anyhow::Result<KeyMetadata> {
@@ -352,9 +325,4 @@ async fn describe(kms: &mut Kms, key_id: &str) -> anyhow::Result<Option<KeyMetad
         Err(status) if status.code() == tonic::Code::NotFound => Ok(None),
         Err(status) => Err(rejection(&status)),
     }
-}
-
-/// Formats a status as its AWS exception and message, without the gRPC metadata.
-fn rejection(status: &tonic::Status) -> anyhow::Error {
-    anyhow::anyhow!("{} {}", exception(status), status.message())
 }

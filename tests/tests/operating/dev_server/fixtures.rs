@@ -109,13 +109,13 @@ async fn fixtures_are_valid_on_every_server_with_the_seed() -> anyhow::Result<()
                     .signature_valid
             );
         }
-        // Credentials of Concord's form are still verified.
+        // An id that Concord may have issued is still verified.
         assert_eq!(dev.client()?.list_keys().send().await?.keys().len(), 4);
-        let wrong = client_with(&dev, dev.value("AWS_ACCESS_KEY_ID")?)?
+        let unknown = client_with(&dev, "AKIAAAAAAAAAAAAAAAAA")?
             .list_keys()
             .send()
             .await;
-        assert_eq!(wrong.unwrap_err().code(), Some("InvalidSignatureException"));
+        assert_eq!(unknown.unwrap_err().code(), Some("UnrecognizedClientException"));
         dev.signal(Signal::SIGTERM)?;
         dev.wait_for_exit().await?;
     }

@@ -45,7 +45,8 @@ pub(crate) struct Dev {
     /// The account that owns the keys: 12 digits
     #[arg(long, value_name = "ID", default_value = ACCOUNT)]
     account: AccountId,
-    /// Accept credentials such as test and test at the --listen address, as if they were the fixed access key
+    /// Accept credentials such as test and test at the --listen address, as if they were the fixed access key.
+    /// LocalStack's health check and its tags _custom_id_ and _custom_key_material_ then work there too
     #[arg(long, requires = "listen")]
     any_credentials: bool,
     /// Use a fixed access key instead of a random one; by default the public example key below
