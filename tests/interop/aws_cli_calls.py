@@ -85,7 +85,10 @@ def callers_know_who_they_are():
     for account, number in (("", "111122223333"), ("-2", "444455556666")):
         identity = json.loads(run(THERE, "sts", "get-caller-identity", account=account))
         assert identity["Account"] == number, identity
-        assert identity["Arn"] == f"arn:aws:iam::{number}:user/administrator", identity
+        # A development server treats made-up credentials as those of its own user.
+        access_key = run(THERE, "configure", "get", "aws_access_key_id", account=account).strip()
+        user = "developer" if access_key == "test" else "administrator"
+        assert identity["Arn"] == f"arn:aws:iam::{number}:user/{user}", identity
 
 
 def a_key_lives_its_life():

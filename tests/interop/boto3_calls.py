@@ -48,7 +48,9 @@ def callers_know_who_they_are():
         for region in (HERE, THERE):
             identity = session(region, account).client("sts", config=CLIENT).get_caller_identity()
             assert identity["Account"] == number, identity
-            assert identity["Arn"] == f"arn:aws:iam::{number}:user/administrator", identity
+            # A development server treats made-up credentials as those of its own user.
+            user = "developer" if session(region, account).get_credentials().access_key == "test" else "administrator"
+            assert identity["Arn"] == f"arn:aws:iam::{number}:user/{user}", identity
             assert identity["UserId"], identity
 
 
@@ -121,14 +123,15 @@ def refusals_are_those_of_aws():
 
 
 def signatures_of_others_are_refused():
-    own = session(HERE).get_credentials().get_frozen_credentials()
+    """Uses the second account, whose access key is verified even by a development server."""
+    own = session(HERE, "-2").get_credentials().get_frozen_credentials()
     keys = {"aws_access_key_id": own.access_key, "aws_secret_access_key": own.secret_key}
     wrong = {**keys, "aws_secret_access_key": "x" * 40}
     refused("InvalidSignatureException", 400, kms(HERE, **wrong).list_keys)
     stranger = {**keys, "aws_access_key_id": "AKIAAAAAAAAAAAAAAAAA"}
     refused("UnrecognizedClientException", 400, kms(HERE, **stranger).list_keys)
     refused("UnrecognizedClientException", 400, kms(HERE, **keys, aws_session_token="t").list_keys)
-    refused("InvalidSignatureException", 400, kms(HERE, region_name=THERE).generate_random, NumberOfBytes=8)
+    refused("InvalidSignatureException", 400, kms(HERE, "-2", region_name=THERE).generate_random, NumberOfBytes=8)
     sts = session(HERE).client("sts", config=CLIENT, **stranger)
     refused("InvalidClientTokenId", 403, sts.get_caller_identity)
 
@@ -143,7 +146,7 @@ def send(url, headers, body):
 
 
 def a_captured_change_cannot_be_repeated():
-    client = kms(HERE)
+    client = kms(HERE, "-2")
     key = client.create_key()["KeyMetadata"]["KeyId"]
     url = client.meta.endpoint_url + "/"
     body = json.dumps({"KeyId": key}).encode()
@@ -153,7 +156,7 @@ def a_captured_change_cannot_be_repeated():
         "Host": url.split("/")[2],
     }
     request = AWSRequest("POST", url, headers=headers, data=body)
-    SigV4Auth(session(HERE).get_credentials(), "kms", HERE).add_auth(request)
+    SigV4Auth(session(HERE, "-2").get_credentials(), "kms", HERE).add_auth(request)
     captured = dict(request.headers)
     client.disable_key(KeyId=key)
     assert send(url, captured, body) == (200, b"")

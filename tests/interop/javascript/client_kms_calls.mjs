@@ -110,8 +110,9 @@ async function refusalsAreThoseOfAws() {
   await refused("AccessDeniedException", 400, kms(HERE, "-2").describeKey({ KeyId: theirs }));
 }
 
+/** Uses the second account, whose access key is verified even by a development server. */
 async function signaturesOfOthersAreRefused() {
-  const own = await kms(HERE).config.credentials();
+  const own = await kms(HERE, "-2").config.credentials();
   const { accessKeyId, secretAccessKey } = own;
   const wrong = { credentials: { accessKeyId, secretAccessKey: "x".repeat(40) } };
   await refused("InvalidSignatureException", 400, kms(HERE, "", wrong).listKeys({}));
@@ -119,7 +120,8 @@ async function signaturesOfOthersAreRefused() {
   await refused("UnrecognizedClientException", 400, kms(HERE, "", stranger).listKeys({}));
   const session = { credentials: { accessKeyId, secretAccessKey, sessionToken: "t" } };
   await refused("UnrecognizedClientException", 400, kms(HERE, "", session).listKeys({}));
-  await refused("InvalidSignatureException", 400, kms(HERE, "", { region: THERE }).generateRandom({ NumberOfBytes: 8 }));
+  const elsewhere = kms(HERE, "-2", { region: THERE });
+  await refused("InvalidSignatureException", 400, elsewhere.generateRandom({ NumberOfBytes: 8 }));
 }
 
 const PROMISES = [

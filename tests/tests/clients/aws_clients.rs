@@ -1,5 +1,6 @@
 //! Unmodified AWS clients work against two regions. They run in turn on one shared cluster.
 
+mod any_credentials;
 mod examples;
 mod external_key_store;
 mod revocation;
