@@ -253,3 +253,7 @@ pub const SHARED_GRANTS_LEVEL: u32 = 14;
 
 /// Reading through can be paused, and its failed attempts are recorded. An adopted key can keep its old public key.
 pub const MIGRATION_CHECKS_LEVEL: u32 = 14;
+
+/// A successor creates, names and deletes the protected keys of a lost region, and a re-created site is fenced until it
+/// has them.
+pub const MANAGEMENT_LEVEL: u32 = 14;

@@ -19,6 +19,7 @@ mod kmip;
 mod kmip_attributes;
 mod lookup;
 mod losses;
+mod management;
 mod outage;
 mod peer_aliases;
 mod protection;

@@ -1,7 +1,7 @@
 //! Calls the handler of a command.
 
 use super::Outcome;
-use super::aliases::{copy_peer_aliases, create_alias, delete_alias, update_alias};
+use super::aliases::{at_successor, copy_peer_aliases, create_alias, delete_alias, update_alias};
 use super::backup;
 use super::council::{adopt_resolution, ballots};
 use super::grants::{create_grant, end_grant, replication};

@@ -1,19 +1,24 @@
 //! Keeps the copies of ordinary keys in line with their [`ProtectedAccount`].
 
 use super::Outcome;
+use super::keys::create_key;
 use super::kmip::add_replica;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
+use crate::model::history::{Dispute, DisputeKind, Edit};
 use crate::model::key::Key;
-use crate::model::protection::{ProtectKeys, ProtectedAccount};
+use crate::model::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
+use crate::model::rows::Region;
+use crate::model::setting::{Setting, Value};
 use crate::multi_region::keys::protection::{
-    can_hold, convert, convert_as_restored, is_unwanted, may_have_copies, missing_copies,
+    can_hold, convert, convert_as_restored, has_outdated_failback, is_unwanted, may_have_copies,
+    missing_copies, update_failback,
 };
 use crate::multi_region::keys::replica_set::abandon_replica;
 use crate::multi_region::keys::replica_set::incarnation_at;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
-use crate::{Changes, Command, KmsError, Reply, Row, State};
+use crate::{Changes, Command, KmsError, Proposal, Reply, Row, State};
 use std::sync::Arc;
 
 /// Stores the setting. The leader then applies it to the existing keys.
@@ -27,6 +32,37 @@ pub(crate) fn protect_account(state: &State, command: &ProtectedAccount) -> Outc
     let mut changes = Changes::none();
     changes.put(Row::ProtectedAccount(Arc::new(command.clone())));
     Ok((Reply::Done, changes))
+}
+
+/// Creates a protected key of a region that this site manages. [`keep_protected`] then requests its copies.
+pub(crate) fn create_key_for(state: &State, proposal: &Proposal, command: &CreateKeyFor) -> Outcome {
+    let region = current_region(state)?;
+    let CreateKeyFor { owner, key: create } = command;
+    if !state.manages(owner, create.name.account) {
+        return Err(KmsError::DependencyTimeout(format!(
+            "{} no longer manages {owner}; try again",
+            region.name
+        )));
+    }
+
+    let (reply, mut changes) = create_key::handle(state, proposal, create)?;
+    for created in changes.keys_mut() {
+        if !created.is_convertible() {
+            return Err(KmsError::Validation(
+                "only an ordinary key with generated material can be protected".into(),
+            ));
+        }
+
+        let mut key = convert(state, region, created);
+        if let Some(link) = key.link_mut() {
+            link.owner = Some(owner.clone());
+        }
+        if has_outdated_failback(state, &key) {
+            update_failback(state, &mut key);
+        }
+        *created = Arc::new(key);
+    }
+    Ok((reply, changes))
 }
 
 /// Takes the next step for each key. [`keep_protected`] then requests the missing copies.
@@ -48,24 +84,57 @@ pub(crate) fn protect_keys(state: &State, command: &ProtectKeys) -> Outcome {
         } else if let Some(unwanted) = unwanted_copy(state, held) {
             abandon_replica(state, &mut changes, region, held, unwanted, state.log_time());
         } else {
-            let mut key = Key::clone(held);
-            if let Some(link) = key.link_mut() {
-                link.aliases = state.visible_aliases(held).cloned().collect();
-            }
-            shared_change(state, &mut changes, key);
+            shared_change(state, &mut changes, with_visible_aliases(state, region, held));
         }
     }
     Ok((Reply::Done, changes))
 }
 
-/// Runs after every command. Protects a new key, and requests the copies that a changed key lacks.
+/// Returns the key with the aliases that name it here. One that names another key instead becomes a dispute, because a
+/// policy may depend on it.
+fn with_visible_aliases(state: &State, region: &Region, held: &Key) -> Key {
+    let mut key = held.clone();
+    let Some(link) = key.link_mut() else {
+        return key;
+    };
+    let visible = state.visible_aliases(held).cloned().collect();
+    let before = std::mem::replace(&mut link.aliases, visible);
+
+    let disputes: Vec<Dispute> = before
+        .difference(&link.aliases)
+        .filter(|alias| state.alias(held.name.account, alias).is_some())
+        .map(|alias| Dispute {
+            setting: Setting::Alias(alias.clone()),
+            value: Some(Value::Present),
+            region: region.name.clone(),
+            edit: Edit {
+                author: region.incarnation,
+                revision: held.edit_revision().saturating_add(1),
+            },
+            kind: DisputeKind::Enforced,
+        })
+        .collect();
+
+    if let Some(history) = held.history().filter(|_| !disputes.is_empty()) {
+        let mut history = Arc::clone(history);
+        Arc::make_mut(&mut history).disputes.extend(disputes);
+        key.set_history(Some(history));
+        key.raise_authz_revision();
+    }
+    key
+}
+
+/// Runs after every command. Protects a new key, requests the copies that a changed key lacks, and follows its owner's
+/// dismissal.
 pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, changes: &mut Changes) {
     let is_new = |key: &Key| {
         key.is_convertible() && state.is_protected(key.name.account) && state.key(&key.name).is_none()
     };
     let keys: Vec<Key> = changes
         .keys_mut()
-        .filter(|key| is_new(key) || !missing_copies(state, key).is_empty())
+        .filter(|key| {
+            is_new(key) || has_outdated_failback(state, key) || !missing_copies(state, key).is_empty()
+        })
         .map(|key| Key::clone(key))
         .collect();
     for mut key in keys {
@@ -86,11 +155,15 @@ pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, c
         else {
             continue;
         };
-        let mut has_requested = false;
-        for target in missing_copies(state, &key) {
-            has_requested |= add_replica(state, &mut key, &target, incarnation).is_ok();
+
+        let mut has_changed = has_outdated_failback(state, &key);
+        if has_changed {
+            update_failback(state, &mut key);
         }
-        if has_requested {
+        for target in missing_copies(state, &key) {
+            has_changed |= add_replica(state, &mut key, &target, incarnation).is_ok();
+        }
+        if has_changed {
             shared_change(state, changes, key);
         }
     }
@@ -105,6 +178,7 @@ impl State {
                 // After a restore, an alias in the partner's record can name another key here.
                 !link.aliases.iter().eq(self.visible_aliases(key))
                     || link.is_disable_pending
+                    || has_outdated_failback(self, key)
                     || unwanted_copy(self, key).is_some()
                     || !missing_copies(self, key).is_empty()
             }

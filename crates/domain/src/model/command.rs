@@ -19,7 +19,7 @@ use super::last_use::LastUse;
 pub use super::lost_revocations::SettleLostRevocation;
 pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
-pub use super::protection::{ProtectKeys, ProtectedAccount};
+pub use super::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
 pub use super::proxy_store::{
     AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,
 };
@@ -245,12 +245,12 @@ pub struct ScheduleKeyDeletion {
     pub pending_window_days: u32,
 }
 
-/// CreateAlias and UpdateAlias.
+/// CreateAlias and UpdateAlias, and DeleteAlias at a successor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAlias {
     /// The alias, which belongs to the key's account.
     pub alias: AliasName,
-    /// The alias's new target.
+    /// The alias's new target, or the key that loses the alias.
     pub key: KeyName,
 }
 

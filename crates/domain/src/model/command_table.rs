@@ -288,6 +288,10 @@ macro_rules! every_command {
             13 Edits ProtectAccount(ProtectedAccount) by protection::protect_account();
             /// Converts, copies or releases a batch of such keys.
             13 Edits ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
+            /// CreateKey, for a region that this site manages.
+            14 Keeps CreateKeyFor(Box<CreateKeyFor>) { owner, key } by protection::create_key_for(proposal);
+            /// DeleteAlias, for a region that this site manages.
+            14 Removes DeleteAliasOf(SetAlias) by at_successor::delete();
             /// Updates the copies of a stand-in partner's aliases.
             13 Edits CopyPeerAliases(CopyPeerAliases) { aliases, removes } by copy_peer_aliases::handle();
             /// Adopts a key of a previous KMS.

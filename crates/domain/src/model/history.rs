@@ -9,7 +9,7 @@ use super::iam::IamResource;
 use super::key::Key;
 use super::multi_region::RecordId;
 use super::setting::{Setting, Settings, Value, differences};
-use crate::vocabulary::{Incarnation, RegionName, first_counter};
+use crate::vocabulary::{AliasName, Incarnation, RegionName, first_counter};
 use std::sync::{Arc, LazyLock};
 
 /// The number of last edits that a row keeps. They take about 5 KiB.
@@ -165,6 +165,12 @@ impl History {
     pub(crate) fn last_edits_of(&self, setting: &Setting) -> impl Iterator<Item = &LastEdit> + use<'_> {
         let setting = digest(setting);
         self.last_edits.iter().filter(move |last| last.setting == setting)
+    }
+
+    /// The generation in which an alias was last set or removed, or 0 if no edit of it is listed.
+    pub(crate) fn alias_generation(&self, alias: &AliasName) -> u64 {
+        let edits = self.last_edits_of(&Setting::Alias(alias.clone()));
+        edits.map(|last| last.edit.generation()).max().unwrap_or(0)
     }
 
     /// Returns an edit that may have changed `setting`, and that `other` does not know.
@@ -337,6 +343,12 @@ impl Key {
         if let Some(copy) = &mut self.multi_region {
             copy.history = history;
         }
+    }
+
+    /// See [`History::alias_generation`].
+    pub(crate) fn alias_generation(&self, alias: &AliasName) -> u64 {
+        self.history()
+            .map_or(0, |history| history.alias_generation(alias))
     }
 
     /// Whether this copy has the same settings as its primary and the other copies that follow it.

@@ -1,8 +1,10 @@
 //! Protected accounts, whose ordinary keys have linked copies in other regions. See docs/internals/replication.md.
 
-use super::key::{Deletion, Key, KeyName};
-use crate::vocabulary::{AccountId, KeyOrigin, RegionName};
+use super::command::CreateKey;
+use super::key::{Alias, Deletion, Key, KeyName};
+use crate::vocabulary::{AccountId, AliasName, KeyOrigin, RegionName};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Where this region copies an account's ordinary keys. Without such a row, existing copies stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +33,34 @@ pub struct ProtectKeys {
     pub keys: Vec<KeyName>,
 }
 
+/// CreateKey at the successor of a lost region.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CreateKeyFor {
+    /// The region in the new key's ARN.
+    pub owner: RegionName,
+    /// An ordinary key with generated material.
+    pub key: CreateKey,
+}
+
+impl Alias {
+    /// Describes an alias of another region, for which this one stores no row. It has the key's date.
+    pub(crate) fn without_row(key: &Key, alias: &AliasName) -> Arc<Self> {
+        Arc::new(Self {
+            account: key.name.account,
+            alias: alias.clone(),
+            key_id: key.name.key_id,
+            creation_date: key.creation_date,
+            last_updated_date: key.creation_date,
+            revision: 0,
+        })
+    }
+
+    /// Whether the alias is not from [`Alias::without_row`]. The revisions of rows start at 1.
+    pub(crate) const fn is_stored(&self) -> bool {
+        self.revision > 0
+    }
+}
+
 impl Key {
     /// The region in the ARN of a protected key. It is the primary too, except between a failover and the failback.
     pub fn owner(&self) -> Option<&RegionName> {
@@ -43,13 +73,14 @@ impl Key {
     }
 
     /// Whether the end of its waiting period deletes this copy. Of a protected key, only the owner's primary knows that
-    /// the deletion was not cancelled.
+    /// the deletion was not cancelled, unless the owner was dismissed and no failback is due.
     pub(crate) fn is_deleted_on_schedule(&self) -> bool {
         self.owner()
             .zip(self.multi_region.as_deref())
             .is_none_or(|(owner, copy)| {
                 let is_settled = copy.decides_shared_state() && copy.failover.is_none() && !copy.unconfirmed;
-                (copy.epoch.region == *owner && is_settled) || self.was_destroyed()
+                let acts_as_owner = copy.epoch.region == *owner || copy.lost_home.is_none();
+                (acts_as_owner && is_settled) || self.was_destroyed()
             })
     }
 }

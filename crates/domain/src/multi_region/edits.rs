@@ -73,16 +73,19 @@ fn record_key_edit(state: &State, region: &Region, key: &mut Arc<Key>) {
     };
     let edit = history.begin_edit(region.incarnation, revision);
     for setting in &edited {
-        let previous = match setting {
-            Setting::Alias(alias) => state.alias(key.name.account, alias),
-            _ => None,
+        let holders = match setting {
+            Setting::Alias(alias) => state.alias_holders(&key.name, alias),
+            _ => Vec::new(),
         };
-        history.record(
-            setting,
-            edit,
-            previous.is_some_and(|alias| alias.key_id != key.name.key_id),
-        );
+        history.record(setting, edit, holders.iter().any(|holder| *holder != key.name));
     }
+
+    // An edit ends the earlier disputes about its setting, but not one that the command itself has opened.
+    let is_opened =
+        |dispute: &&Dispute| edited.contains(&dispute.setting) && !before.disputes().contains(dispute);
+    history
+        .disputes
+        .extend(key.disputes().iter().filter(is_opened).cloned());
 
     Arc::make_mut(key).set_history(Some(history.shared()));
 }

@@ -7,6 +7,7 @@ use crate::model::home_row::HasHome;
 use crate::model::key::Key;
 use crate::model::multi_region::RecordId;
 use crate::model::rows::OutboxRow;
+use crate::multi_region::keys::protection::can_hold;
 use crate::multi_region::outbox::waits_for_other_record;
 use crate::state::RegionStatus;
 use crate::vocabulary::RegionName;
@@ -159,7 +160,12 @@ impl State {
                 && would_take_role(self, key)
                 && self.outbox_row(peer, &key.name.into()).is_none()
         });
-        let pending = self.outbox_of(peer, None).filter(is_pending).count() + unclaimed.count();
+        let unrequested = if can_hold(self, peer) {
+            self.keys_missing_at(peer)
+        } else {
+            0
+        };
+        let pending = self.outbox_of(peer, None).filter(is_pending).count() + unclaimed.count() + unrequested;
         if !self.region().is_some_and(|own| own.fenced) || !self.has_reformed_council() {
             return pending;
         }

@@ -1,8 +1,9 @@
 //! The only ways in which a partner erases its copy of a protected key. The owner must confirm, as the unfenced primary,
 //! that it has deleted the key or holds every material. A key that the owner merely lacks is given back to it.
+//! After the owner's dismissal, its successor takes its place.
 
 use crate::model::key::Key;
-use crate::model::multi_region::{AcceptOutcome, Tombstone};
+use crate::model::multi_region::{AcceptOutcome, MultiRegion, Tombstone};
 use crate::model::recovery::Abandonment;
 use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::tombstones::put_tombstone;
@@ -20,7 +21,12 @@ pub(crate) fn accept_release(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let epoch = &notice.stamp.epoch;
-    let is_from_owner = held.owner() == Some(from) && epoch.region == *from && !state.is_lost(from);
+    let follows_sender = |copy: &MultiRegion| copy.epoch.region == *from || state.is_orphan(copy);
+    let is_from_successor = state.has_dismissed_owner(held)
+        && held.is_replica()
+        && held.multi_region.as_deref().is_some_and(follows_sender);
+    let is_from_owner =
+        (held.owner() == Some(from) || is_from_successor) && epoch.region == *from && !state.is_lost(from);
     let is_informed = state.may_contact_peers() && epoch.generation() <= state.generation();
     let copy = match held.multi_region.as_deref() {
         Some(copy) if is_from_owner && is_informed => copy,

@@ -38,11 +38,16 @@ pub(crate) fn check_key_quota(state: &State, key: &KeyName) -> Result<(), KmsErr
 pub(crate) fn check_account_quota(state: &State, account: AccountId) -> Result<(), KmsError> {
     let quota = u64::try_from(ALIASES_PER_ACCOUNT_MAX).unwrap_or(u64::MAX);
     if state.alias_count_of(account) >= quota {
-        return Err(KmsError::LimitExceeded(format!(
-            "account {account} has reached its quota of {ALIASES_PER_ACCOUNT_MAX} aliases"
-        )));
+        return Err(account_quota_error(account));
     }
     Ok(())
+}
+
+/// The error for an account that has reached its alias quota.
+pub(crate) fn account_quota_error(account: AccountId) -> KmsError {
+    KmsError::LimitExceeded(format!(
+        "account {account} has reached its quota of {ALIASES_PER_ACCOUNT_MAX} aliases"
+    ))
 }
 
 /// Allocates the region's next alias revision.

@@ -11,7 +11,9 @@ pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> 
         let (key, kind) = match (&change.before, &change.after) {
             // The owner records the events of a protected key.
             (_, Some(Row::Key(key))) if state.is_partner_copy(key) => return None,
-            (Some(Row::Key(key)), None) if state.is_partner_copy(key) => (key.name, KeyEventKind::CopyErased),
+            (Some(Row::Key(key)), None) if state.is_partner_copy(key) && !is_deleted_by_successor(key) => {
+                (key.name, KeyEventKind::CopyErased)
+            }
             (None, Some(Row::Key(key))) if matches!(proposal.command, Command::RecoverKey(_)) => {
                 (key.name, KeyEventKind::Recovered)
             }
@@ -31,6 +33,10 @@ pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> 
         Some(KeyEvent { key, time, kind })
     });
     events.collect()
+}
+
+fn is_deleted_by_successor(key: &Key) -> bool {
+    key.is_deleted_on_schedule() && !key.was_destroyed()
 }
 
 const fn is_requested_creation(command: &Command) -> bool {

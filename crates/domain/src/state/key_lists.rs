@@ -140,6 +140,35 @@ impl State {
             .filter_map(move |key_id| self.key(&KeyName { account, key_id }))
     }
 
+    /// The ids of an account's protected keys of `owner`, in ascending order from `after` (exclusive).
+    pub(crate) fn protected_key_ids(
+        &self,
+        owner: &RegionName,
+        account: AccountId,
+        after: Option<KeyId>,
+    ) -> impl Iterator<Item = KeyId> + use<'_> {
+        self.ids_in_group(account, Group::Protected(owner.clone()), after)
+    }
+
+    /// The same for its multi-Region keys.
+    pub(super) fn multi_region_key_ids(
+        &self,
+        account: AccountId,
+        after: Option<KeyId>,
+    ) -> impl Iterator<Item = KeyId> {
+        self.ids_in_group(account, Group::MultiRegion, after)
+    }
+
+    fn ids_in_group(
+        &self,
+        account: AccountId,
+        group: Group,
+        after: Option<KeyId>,
+    ) -> impl Iterator<Item = KeyId> {
+        let ids = self.derived.key_lists.groups.get(&(account, group));
+        merge(ids.into_iter(), after, Direction::Ascending)
+    }
+
     /// The number of keys that ListKeys shows for an account.
     pub fn listed_key_count_of(&self, account: AccountId) -> usize {
         self.listed_groups(account).map(OrdSet::len).sum()

@@ -61,7 +61,8 @@ impl State {
 
     /// Whether the council has readmitted this region's current incarnation: it is a member now, and the
     /// newest resolution that declares the region lost lists it as a member. A readmitting resolution also
-    /// declares the region lost. False for a region that was never declared lost.
+    /// declares the region lost. For a site that was re-created empty, an ordinary admission counts too. False for
+    /// any other region that was never declared lost.
     pub fn is_readmitted(&self) -> bool {
         let Some(region) = self.region() else {
             return false;
@@ -70,7 +71,9 @@ impl State {
         let member = newest
             .and_then(|number| self.resolution(*number))
             .and_then(|resolution| resolution.motion.member(&region.name));
-        self.is_council_member() && member.is_some_and(|member| member.incarnation == region.incarnation)
+        let is_listed = member.is_some_and(|member| member.incarnation == region.incarnation);
+
+        self.is_council_member() && (is_listed || self.is_awaiting_its_keys())
     }
 
     /// Whether `region` might have been restored since `epoch` began: it was readmitted as a new incarnation

@@ -7,7 +7,9 @@ use crate::model::key::{Alias, Key, KeyName};
 use crate::model::protection::ProtectedAccount;
 use crate::vocabulary::{AccountId, AliasName, KeyId, KeyOrigin, RegionName};
 use imbl::{OrdMap, OrdSet};
+use itertools::Itertools;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 /// A reason why a stand-in could not serve a key as this region does.
@@ -67,13 +69,13 @@ struct Class {
     without_copy: Gap,
     /// The gap otherwise.
     with_copy: Option<Gap>,
-    /// Such a key has no gap, but its deletion needs its owner.
+    /// Such a key has no gap, but a site still manages it.
     awaits_deletion: bool,
     is_usable: bool,
 }
 
 impl Class {
-    /// Returns `None` for KMIP objects, which have their own report, and for keys that await deletion on their own.
+    /// Returns `None` for KMIP objects, which have their own report, and for unprotected keys that await deletion.
     fn of(key: &Key) -> Option<Self> {
         let copy = key.multi_region.as_deref();
         let is_unconfirmed = !key.is_replica()
@@ -82,7 +84,9 @@ impl Class {
                     .values()
                     .any(|replica| replica.acknowledged != Some(copy.stamp()))
             });
-        (key.kmip.is_none() && (key.deletion.is_none() || !key.is_deleted_on_schedule())).then(|| Self {
+        let is_counted = key.deletion.is_none() || (key.owner().is_some() && !key.was_destroyed());
+
+        (key.kmip.is_none() && is_counted).then(|| Self {
             awaits_deletion: key.deletion.is_some(),
             is_usable: is_usable(key),
             account: key.name.account,
@@ -134,7 +138,7 @@ impl Class {
 pub(crate) struct ProtectionIndex {
     classes: OrdMap<Class, u64>,
     /// The aliases of protected keys, by owner. A partner has no rows for them, so they cannot collide with its own.
-    aliases: OrdSet<(RegionName, AliasName, KeyName)>,
+    aliases: OrdSet<(RegionName, AccountId, AliasName, KeyId)>,
 }
 
 impl ProtectionIndex {
@@ -155,9 +159,16 @@ impl ProtectionIndex {
     }
 }
 
-fn alias_entries(key: &Key) -> impl Iterator<Item = (RegionName, AliasName, KeyName)> {
+fn alias_entries(key: &Key) -> impl Iterator<Item = (RegionName, AccountId, AliasName, KeyId)> {
     let aliases = key.link().into_iter().flat_map(|link| &link.aliases);
-    aliases.filter_map(|alias| Some((key.owner()?.clone(), alias.clone(), key.name)))
+    aliases.filter_map(|alias| {
+        Some((
+            key.owner()?.clone(),
+            key.name.account,
+            alias.clone(),
+            key.name.key_id,
+        ))
+    })
 }
 
 impl State {
@@ -184,28 +195,49 @@ impl State {
     }
 
     /// The protected keys of `owner` that have an alias. There can be two while the alias moves.
-    pub(super) fn protected_keys_named(
+    pub fn protected_keys_named(
         &self,
         owner: &RegionName,
         account: AccountId,
         alias: &AliasName,
-    ) -> Vec<KeyId> {
-        let bound = |byte| {
-            (
-                owner.clone(),
-                alias.clone(),
-                KeyName {
-                    account,
-                    key_id: KeyId::uuid([byte; 16]),
-                },
-            )
-        };
-        self.derived
-            .protection
-            .aliases
-            .range(bound(0)..=bound(0xff))
-            .map(|(.., name)| name.key_id)
-            .collect()
+    ) -> impl Iterator<Item = &Arc<Key>> + use<'_> {
+        let bound = |byte| (owner.clone(), account, alias.clone(), KeyId::uuid([byte; 16]));
+        let entries = self.derived.protection.aliases.range(bound(0)..=bound(0xff));
+        entries.filter_map(move |&(.., key_id)| self.key(&KeyName { account, key_id }))
+    }
+
+    /// The one of [`State::protected_keys_named`] that received the alias in the latest generation, if there is one. An
+    /// alias that both sides of a failover have set thus names the successor's key.
+    pub(super) fn protected_key_named(
+        &self,
+        owner: &RegionName,
+        account: AccountId,
+        alias: &AliasName,
+    ) -> Option<&Arc<Key>> {
+        let keys: Vec<_> = self.protected_keys_named(owner, account, alias).collect();
+        if let [only] = keys[..] {
+            return Some(only);
+        }
+
+        let latest = keys.into_iter().max_set_by_key(|key| key.alias_generation(alias));
+        latest.into_iter().exactly_one().ok()
+    }
+
+    /// The names of the aliases of an account's protected keys of `owner`, in order from `after` (exclusive).
+    pub(super) fn protected_aliases<'a>(
+        &'a self,
+        owner: &'a RegionName,
+        account: AccountId,
+        after: Option<&AliasName>,
+    ) -> impl Iterator<Item = &'a AliasName> + use<'a> {
+        let name = after.cloned().unwrap_or_else(AliasName::lower_bound);
+        let start = Excluded((owner.clone(), account, name, KeyId::uuid([0xff; 16])));
+        let entries = self.derived.protection.aliases.range((start, Unbounded));
+
+        entries
+            .take_while(move |entry| entry.0 == *owner && entry.1 == account)
+            .map(|entry| &entry.2)
+            .dedup()
     }
 
     /// The aliases by which a key's callers know it, in order.
@@ -219,30 +251,33 @@ impl State {
             .chain(link.into_iter().flat_map(|link| &link.aliases))
     }
 
-    /// Returns the row of one of [`State::visible_aliases`]. A partner has none, so it uses the key's date.
+    /// Returns the row of one of [`State::visible_aliases`]. A partner stores none, and makes one up.
     pub fn visible_alias(&self, key: &Key, alias: &AliasName) -> Option<Arc<Alias>> {
-        let KeyName { account, key_id } = key.name;
-        if !self.is_partner_copy(key) {
-            return self.alias(account, alias).cloned();
+        if self.is_partner_copy(key) {
+            Some(Alias::without_row(key, alias))
+        } else {
+            self.alias(key.name.account, alias).cloned()
         }
-        Some(Arc::new(Alias {
-            account,
-            alias: alias.clone(),
-            key_id,
-            creation_date: key.creation_date,
-            last_updated_date: key.creation_date,
-            revision: 0,
-        }))
     }
 
-    /// The owner and the primary region of the protected keys, except those that this region is about to delete. A
-    /// pair may repeat.
+    /// The owner and the primary region of the protected keys. A pair may repeat.
     pub fn protected_key_regions(&self) -> impl Iterator<Item = (&RegionName, &RegionName)> {
         self.derived
             .protection
             .classes
             .keys()
             .filter_map(|class| class.owner.as_ref().zip(class.holders.last()))
+    }
+
+    /// Counts the protected keys of `owner` whose primary is here, and has not requested a copy there.
+    pub(crate) fn keys_missing_at(&self, owner: &RegionName) -> usize {
+        let own = self.region().map(|region| &region.name);
+        let classes = self.derived.protection.classes.iter();
+        classes
+            .filter(|(class, _)| class.owner.as_ref() == Some(owner) && class.holders.last() == own)
+            .filter(|(class, _)| !class.holders.contains(owner))
+            .map(|(_, keys)| usize::try_from(*keys).unwrap_or(usize::MAX))
+            .sum()
     }
 
     /// The reasons why `partners` could not serve a key as this region does.

@@ -37,7 +37,9 @@ impl Resolved {
     pub fn add_to(&self, guard: &mut Guard) {
         let revision = Some(self.key.revisions.authz);
         guard.keys.push((self.key.name, revision));
-        if let Some(row) = &self.alias {
+
+        // A partner has no row for the alias of a protected key, whose own revision covers its aliases.
+        if let Some(row) = self.alias.as_ref().filter(|row| row.is_stored()) {
             let alias = (row.account, row.alias.clone(), Some(row.revision));
             guard.aliases.push(alias);
         }
@@ -80,26 +82,16 @@ impl State {
         let Some(owner) = addressed else {
             return self.resolve(account, reference);
         };
-        let named = |account, alias| {
-            (
-                account,
-                self.protected_keys_named(owner, account, alias),
-                Some(alias),
-            )
+        let by_id = |account, key_id| (self.key(&KeyName { account, key_id }), None);
+        let by_alias = |account, alias| (self.protected_key_named(owner, account, alias), Some(alias));
+        let (found, alias) = match reference {
+            KeyReference::KeyId(key_id) => by_id(account, *key_id),
+            KeyReference::KeyArn(arn) => by_id(arn.account, arn.key_id),
+            KeyReference::Alias(alias) => by_alias(account, alias),
+            KeyReference::AliasArn(arn) => by_alias(arn.account, &arn.alias),
         };
-        let (holder, ids, alias) = match reference {
-            KeyReference::KeyId(key_id) => (account, vec![*key_id], None),
-            KeyReference::KeyArn(arn) => (arn.account, vec![arn.key_id], None),
-            KeyReference::Alias(alias) => named(account, alias),
-            KeyReference::AliasArn(arn) => named(arn.account, &arn.alias),
-        };
-        let found = ids.first().and_then(|&key_id| {
-            self.key(&KeyName {
-                account: holder,
-                key_id,
-            })
-        });
-        let Some(key) = found.filter(|key| key.owner() == addressed && ids.len() == 1) else {
+
+        let Some(key) = found.filter(|key| key.owner() == addressed) else {
             return self.resolve(account, reference);
         };
         let KeyName { account, key_id } = key.name;

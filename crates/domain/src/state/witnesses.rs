@@ -50,6 +50,7 @@ impl State {
             (
                 Some(own),
                 Command::CreateKey(_)
+                | Command::CreateKeyFor(_)
                 | Command::CreateServiceKey(_)
                 | Command::CreateKmipObject(_)
                 | Command::CreateKeyStore(_)

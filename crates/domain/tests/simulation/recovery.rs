@@ -18,3 +18,4 @@ mod revocations;
 pub(crate) mod rolled_back_changes;
 pub(crate) mod split_brain;
 pub(crate) mod stand_ins;
+mod successors;

@@ -3,8 +3,8 @@
 use kms_domain::messages::{AnyReceipt, AnyShipment};
 use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore, RecoverKey, SettledHistory};
 use kms_domain::model::command::{
-    AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateServiceKey, DeleteAlias,
-    DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
+    AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateKeyFor, CreateServiceKey,
+    DeleteAlias, DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
     ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse,
     PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses, RemakeReplicas,
     RenewPeerHpkeKey, ReplicateKey, RequireBackup, RestoreBlocks, RotateKey, ScheduleKeyDeletion,
@@ -40,6 +40,7 @@ sampled! {
     RaiseFeatureLevel { level }
     NewMaterial { material_id, wrapped }
     CreateServiceKey { key, alias }
+    CreateKeyFor { owner, key }
     LinkKey { key, links }
     Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant }
     Linked { policy, tags, aliases, enabled, disables, protected }
@@ -199,7 +200,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 110;
+pub(super) const COMMAND_KINDS: usize = 112;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -303,6 +304,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::PutRevocationList(_) => 95,
         Command::ProtectAccount(_) => 96,
         Command::ProtectKeys(_) => 97,
+        Command::CreateKeyFor(_) => 110,
+        Command::DeleteAliasOf(_) => 111,
         Command::CopyPeerAliases(_) => 98,
         Command::AdoptKey(_) => 99,
         Command::RecordReaders(_) => 100,
@@ -419,6 +422,8 @@ impl Sample for Command {
             95 => Self::PutRevocationList(source.draw()),
             96 => Self::ProtectAccount(source.draw()),
             97 => Self::ProtectKeys(source.draw()),
+            110 => Self::CreateKeyFor(source.draw()),
+            111 => Self::DeleteAliasOf(source.draw()),
             98 => Self::CopyPeerAliases(source.draw()),
             99 => Self::AdoptKey(source.draw()),
             100 => Self::RecordReaders(source.draw()),

@@ -1,5 +1,6 @@
 //! CreateAlias.
 
+use super::at_successor;
 use crate::commands::Outcome;
 use crate::model::command::SetAlias;
 use crate::model::key::Alias;
@@ -13,7 +14,10 @@ use std::sync::Arc;
 /// Creates an alias in the key's account.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> Outcome {
     check_not_reserved(&command.alias, KmsError::InvalidAliasName)?;
-    UsableKey::check(state, &command.key, Operation::CreateAlias)?;
+    let key = UsableKey::check(state, &command.key, Operation::CreateAlias)?.key();
+    if let Some(owner) = state.other_owner(key) {
+        return at_successor::create(state, owner, command);
+    }
 
     let account = command.key.account;
     if state.alias(account, &command.alias).is_some() {

@@ -1,5 +1,6 @@
 //! UpdateAlias.
 
+use super::at_successor;
 use crate::commands::Outcome;
 use crate::model::command::SetAlias;
 use crate::model::key::{Key, KeyName};
@@ -12,6 +13,11 @@ use std::sync::Arc;
 /// Points the alias to another key of its account, of the same type and usage.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> Outcome {
     check_not_reserved(&command.alias, KmsError::Validation)?;
+    if let Some(owner) = state.key(&command.key).and_then(|key| state.other_owner(key)) {
+        let target = UsableKey::check(state, &command.key, Operation::UpdateAlias)?.key();
+        return at_successor::update(state, owner, target, command);
+    }
+
     let account = command.key.account;
     let row = state.existing_alias(account, &command.alias)?;
     let target = UsableKey::check(state, &command.key, Operation::UpdateAlias)?.key();
@@ -40,7 +46,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SetAlias) -> 
 }
 
 /// Requires the same key type and usage, so that applications that use the alias keep working.
-fn check_interchangeable(old: &Key, new: &Key) -> Result<(), KmsError> {
+pub(super) fn check_interchangeable(old: &Key, new: &Key) -> Result<(), KmsError> {
     if key_type(old.spec) == key_type(new.spec) && old.usage == new.usage {
         return Ok(());
     }

@@ -2,9 +2,10 @@
 //! this handler checks that the votes are sufficient.
 
 use crate::commands::Outcome;
+use crate::feature_level::MANAGEMENT_LEVEL;
 use crate::model::council::Resolution;
 use crate::model::recovery::Loss;
-use crate::model::rows::{Row, RowKey};
+use crate::model::rows::{Region, Row, RowKey};
 use crate::recovery::homes::{queue_reports_to_successor, readmits_new_incarnation};
 use crate::recovery::late_grants::revoke_late_grants;
 use crate::rules::region::current_region;
@@ -39,7 +40,15 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         queue_reports_to_successor(state, &mut changes, resolution);
         revoke_late_grants(state, &mut changes, resolution);
     }
-    let own = &current_region(state)?.name;
+    let site = current_region(state)?;
+    if reveals_predecessor(state, site, resolution) {
+        changes.put(Row::Region(Arc::new(Region {
+            fenced: true,
+            ..site.clone()
+        })));
+    }
+
+    let own = &site.name;
     for region in &resolution.motion.lost {
         let before = state.loss(region).map(|loss| loss.resolutions.clone());
         let mut resolutions = before.unwrap_or_default();
@@ -52,6 +61,18 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
         })));
     }
     Ok((Reply::Done, changes))
+}
+
+/// Whether this site was created empty, and learns from the resolution of an earlier site of its name. Like a restored
+/// one, it must then neither act for that site nor take callers, until it has the region's keys and identities.
+fn reveals_predecessor(state: &State, site: &Region, resolution: &Resolution) -> bool {
+    let has_been_member = state.resolutions.values().any(|earlier| {
+        let member = earlier.motion.member(&site.name);
+        member.is_some_and(|member| member.incarnation == site.incarnation)
+    });
+    let is_new_site = site.as_of.is_none() && !has_been_member;
+
+    is_new_site && resolution.lists_predecessor_of(site) && state.has_level(MANAGEMENT_LEVEL)
 }
 
 /// Checks that the resolution directly follows this region's newest one, and was validly decided.

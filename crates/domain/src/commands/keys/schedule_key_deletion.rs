@@ -1,14 +1,16 @@
 //! ScheduleKeyDeletion.
 
 use crate::commands::Outcome;
+use crate::feature_level::MANAGEMENT_LEVEL;
 use crate::limits::PENDING_WINDOW_DAYS;
 use crate::model::command::ScheduleKeyDeletion;
 use crate::model::error::StateProblem;
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::Link;
 use crate::multi_region::keys::disables::{disable_all_copies, new_disable};
+use crate::multi_region::keys::protection::not_managed_here;
 use crate::rules::keys::{key_for_revocation, replace_key};
-use crate::vocabulary::{RegionName, Timestamp};
+use crate::vocabulary::Timestamp;
 use crate::{Changes, Effect, KmsError, Operation, Proposal, Reply, State};
 
 /// Schedules the deletion. For a primary with replicas, the waiting period starts only when they are gone,
@@ -28,11 +30,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
         return Err(KmsError::InvalidState(arn, StateProblem::Offered));
     }
 
-    let mut deletion = Deletion::after_days(days, proposal.time);
-    if let Some((owner, link)) = key.owner().zip(key.link()) {
-        return schedule_protected(state, key, owner, link, deletion, proposal.time);
+    if let Some(link) = key.link().filter(|link| link.owner.is_some()) {
+        return schedule_protected(state, key, link, days, proposal.time);
     }
 
+    let mut deletion = Deletion::after_days(days, proposal.time);
     if key.has_replicas() {
         deletion.shown_date = None;
         deletion.deadline = DeletionDeadline::AwaitingReplicas;
@@ -53,20 +55,23 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
 }
 
 /// Schedules the deletion of a protected key, and disables all of its copies.
-fn schedule_protected(
-    state: &State,
-    key: &Key,
-    owner: &RegionName,
-    link: &Link,
-    deletion: Deletion,
-    time: Timestamp,
-) -> Outcome {
-    if state.is_partner_copy(key) || !state.is_active_primary(key) {
+fn schedule_protected(state: &State, key: &Key, link: &Link, days: u32, time: Timestamp) -> Outcome {
+    let (_, arn) = state.existing_key(&key.name)?;
+    let is_partner = state.is_partner_copy(key);
+    if !state.has_level(MANAGEMENT_LEVEL) && (is_partner || !state.is_active_primary(key)) {
         return Err(KmsError::DependencyTimeout(format!(
-            "Key {} has failed over. Its deletion can be scheduled after `kmsctl disaster give-back {owner}` in its primary region.",
+            "Key {} has failed over. Below feature level {MANAGEMENT_LEVEL}, its deletion can be scheduled only after \
+             `kmsctl disaster give-back` in its primary region.",
             key.name.key_id
         )));
     }
+    if !state.is_active_primary(key) {
+        return Err(not_managed_here(key, arn));
+    }
+
+    // The owner recognizes a successor's deletion by this relation between its date and the disable.
+    let disable = new_disable(&arn.region, &link.disables, time);
+    let deletion = Deletion::after_days(days, if is_partner { disable.at } else { time });
 
     // A failover can roll back the deletion, but not a disable.
     let mut key = Key {
@@ -76,7 +81,7 @@ fn schedule_protected(
     if !key.enabled {
         key.raise_authz_revision();
     }
-    let changes = disable_all_copies(state, &key, &[new_disable(owner, &link.disables, time)]);
+    let changes = disable_all_copies(state, &key, &[disable]);
 
     let deletion_date = deletion.shown_date;
     Ok((Reply::DeletionScheduled { deletion_date }, changes))

@@ -131,10 +131,8 @@ fn check_alias_is_free(state: &State, key: &Key, dispute: &Dispute) -> Result<()
         return Ok(());
     };
 
-    let holder = state
-        .alias(key.name.account, alias)
-        .filter(|row| row.key_id != key.name.key_id);
-    let is_taken = dispute.value.is_some() && holder.is_some() && !state.is_partner_copy(key);
+    let holders = state.alias_holders(&key.name, alias);
+    let is_taken = dispute.value.is_some() && holders.iter().any(|holder| *holder != key.name);
     if is_taken || key.link().is_none() {
         return Err(KmsError::Validation(format!(
             "{alias} names another key, or this key is no longer linked. Change the alias through the API, or \

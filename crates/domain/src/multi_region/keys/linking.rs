@@ -8,8 +8,9 @@
 //! Between stand-in regions, any copy can also disable all the others. See [`super::disables`].
 
 use super::disables::{lacks_any, merge};
-use super::protection::follow_settings;
+use super::protection::{follow_settings, not_managed_here};
 use super::shared_change::shared_change;
+use crate::feature_level::MANAGEMENT_LEVEL;
 use crate::limits::ALIASES_PER_KEY_MAX;
 use crate::model::key::{Alias, Deletion, DeletionDeadline, Key, KeyName};
 use crate::model::multi_region::{Link, Linked, SharedRecord};
@@ -48,13 +49,19 @@ pub(crate) fn keep_linked(state: &State, command: &Command, changes: &mut Change
         Command::DisableKey(key) => touch(key, Touch::Disables),
         Command::ScheduleKeyDeletion(deletion) => touch(&deletion.key, Touch::SchedulesDeletion),
         Command::CreateAlias(set) | Command::UpdateAlias(set) => {
-            match holder(state, set.key.account, &set.alias) {
-                Some(before) if before == set.key => return Ok(()),
-                Some(before) => touch(&before, Touch::LosesAlias(&set.alias))?,
-                None => {}
+            let holders = state.alias_holders(&set.key, &set.alias);
+            if holders == [set.key] {
+                return Ok(());
+            }
+            for before in holders.iter().filter(|before| **before != set.key) {
+                touch(before, Touch::LosesAlias(&set.alias))?;
             }
             touch(&set.key, Touch::GainsAlias(&set.alias))
         }
+        Command::DeleteAliasOf(gone) => state
+            .alias_holders(&gone.key, &gone.alias)
+            .iter()
+            .try_for_each(|before| touch(before, Touch::LosesAlias(&gone.alias))),
         Command::DeleteAlias(gone) => holder(state, gone.account, &gone.alias)
             .map_or(Ok(()), |before| touch(&before, Touch::LosesAlias(&gone.alias))),
         _ => Ok(()),
@@ -73,7 +80,7 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     match how {
         // The handlers of these commands have disabled all copies of a protected key.
         Touch::Disables | Touch::SchedulesDeletion if held.owner().is_some() => return Ok(()),
-        Touch::GainsAlias(_) if state.is_partner_copy(held) => {
+        Touch::GainsAlias(_) if state.is_partner_copy(held) && !state.has_level(MANAGEMENT_LEVEL) => {
             return Err(KmsError::KeyNotFound(state.existing_key(name)?.1));
         }
         _ => {}
@@ -97,13 +104,8 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
     }
 
     let (_, arn) = state.existing_key(name)?;
-    if !decides && let Some(owner) = held.owner() {
-        if !held.is_replica() {
-            return Err(KmsError::KeyUnavailable(arn));
-        }
-        return Err(KmsError::UnsupportedOperation(format!(
-            "{arn} has failed over. Make this change after `kmsctl disaster give-back {owner}` in its primary region."
-        )));
+    if !decides && held.owner().is_some() {
+        return Err(not_managed_here(held, arn));
     }
     if !decides {
         return Err(KmsError::UnsupportedOperation(format!(
@@ -150,7 +152,8 @@ pub(super) fn follow_link(state: &State, changes: &mut Changes, key: &mut Key, r
     if let Some(linked) = &record.linked
         && let Some(settings) = &linked.protected
     {
-        return follow_settings(state, changes, key, linked, settings);
+        follow_settings(state, changes, key, linked, settings);
+        return take_later_aliases(state, changes, key, record);
     }
 
     let Some(mut link) = key.link().cloned() else {
@@ -281,6 +284,32 @@ pub(crate) fn follow_aliases(
     }
 
     !(lost.is_empty() && free.is_empty())
+}
+
+/// Gives the owner's copy of a protected key those of its aliases that another protected key received in an earlier
+/// generation. If both sides of a failover have set an alias, the successor's therefore wins.
+fn take_later_aliases(state: &State, changes: &mut Changes, key: &mut Key, record: &SharedRecord) {
+    let Some((linked, history)) = record.linked.as_deref().zip(record.history.as_deref()) else {
+        return;
+    };
+    if state.is_partner_copy(key) {
+        return;
+    }
+
+    let name = key.name;
+    for alias in &linked.aliases {
+        let Some(other) = holder(state, name.account, alias).and_then(|other| state.key(&other)) else {
+            continue;
+        };
+        let is_rival = other.name != name && other.owner().is_some();
+        if is_rival && other.alias_generation(alias) < history.alias_generation(alias) {
+            point(state, changes, name.account, alias, name.key_id);
+            record_alias_change(state, changes, &other.name);
+            key.revisions.authz = state
+                .key(&name)
+                .map_or(0, |held| held.revisions.authz.saturating_add(1));
+        }
+    }
 }
 
 fn point(state: &State, changes: &mut Changes, account: AccountId, alias: &AliasName, key_id: KeyId) {

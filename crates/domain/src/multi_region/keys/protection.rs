@@ -3,13 +3,14 @@
 use super::disables::{lacks_any, merge, new_disable};
 use super::linking::follow_aliases;
 use super::replica_set::first_primary;
-use crate::feature_level::{KEY_RECOVERY_LEVEL, PROTECTION_LEVEL};
+use crate::feature_level::{KEY_RECOVERY_LEVEL, MANAGEMENT_LEVEL, PROTECTION_LEVEL};
+use crate::limits::PENDING_WINDOW_DAYS;
 use crate::model::key::{Deletion, Key, KeyName};
-use crate::model::multi_region::{Link, Linked, SharedRecord, Tombstone};
+use crate::model::multi_region::{Link, Linked, SharedDisable, SharedRecord, Tombstone};
 use crate::model::protection::ProtectedSettings;
 use crate::model::rows::Region;
-use crate::vocabulary::RegionName;
-use crate::{Changes, Effect, Row, State};
+use crate::vocabulary::{KeyArn, RegionName};
+use crate::{Changes, Effect, KmsError, Row, State};
 use std::sync::Arc;
 
 /// Turns an ordinary key into the linked primary of a protected key, which has no replicas yet.
@@ -89,6 +90,7 @@ pub(super) fn follow_settings(
         return;
     };
     let before = key.clone();
+    let deletion = followed_deletion(state, key, &link, linked, settings);
 
     link.is_disable_pending = !key.enabled && lacks_any(state, &linked.disables, &link.disables);
     if !link.is_disable_pending {
@@ -109,20 +111,13 @@ pub(super) fn follow_settings(
     key.tags.clone_from(&linked.tags);
     key.description.clone_from(&settings.description);
 
-    let is_partner = state.is_partner_copy(key);
-    // A partner may have missed a cancellation, so its record never schedules the deletion of the owner's copy.
-    let deletion = if is_partner {
-        settings.deletion
-    } else {
-        settings.deletion.and(key.deletion)
-    };
     key.deletion = deletion.map(|deletion| Deletion {
         is_final: false,
         ..deletion
     });
 
     let mut has_new_names = false;
-    if !is_partner {
+    if !state.is_partner_copy(key) {
         has_new_names = follow_aliases(state, changes, &key.name, &link.aliases, &linked.aliases);
     }
     key.set_link(Some(Link {
@@ -136,12 +131,97 @@ pub(super) fn follow_settings(
     }
 }
 
+/// The deletion that a copy has once it has followed the primary's settings.
+///
+/// A partner may have missed a cancellation, so the owner takes over only a deletion that a successor has scheduled, and
+/// only once. Scheduling also disables the key, and the time of that disable determines the deletion's date. The owner
+/// thus recognizes such a deletion by a disable that it has not seen yet. The full waiting period then starts.
+fn followed_deletion(
+    state: &State,
+    key: &Key,
+    link: &Link,
+    linked: &Linked,
+    settings: &ProtectedSettings,
+) -> Option<Deletion> {
+    let deletion = settings.deletion?;
+    if state.is_partner_copy(key) {
+        return Some(deletion);
+    }
+
+    let days = deletion.pending_window_days;
+    let has_scheduled = |disable: &SharedDisable| {
+        disable.region != settings.owner
+            && deletion.shown_date == Some(disable.at.plus_days(days))
+            && lacks_any(state, &link.disables, std::slice::from_ref(disable))
+    };
+    let is_valid = state.has_level(MANAGEMENT_LEVEL)
+        && PENDING_WINDOW_DAYS.contains(&days)
+        && !state.is_offered(&key.name);
+    if is_valid && linked.disables.iter().any(has_scheduled) {
+        Some(Deletion::after_days(days, state.log_time()))
+    } else {
+        key.deletion
+    }
+}
+
+/// The error for a change to a protected key whose copy here is not the active primary. A replica's error makes the node
+/// forward the call to the primary.
+pub(crate) fn not_managed_here(key: &Key, arn: KeyArn) -> KmsError {
+    match key.owner().zip(key.multi_region.as_deref()) {
+        Some((owner, copy)) if key.is_replica() && copy.epoch.region == *owner => {
+            KmsError::UnsupportedOperation(format!(
+                "{owner} still manages key {}. Repeat this change when the failover or the failback has finished.",
+                key.name.key_id
+            ))
+        }
+        Some((owner, copy)) if key.is_replica() => {
+            let primary = &copy.epoch.region;
+            KmsError::UnsupportedOperation(format!(
+                "{arn} has failed over to {primary}. Make this change there, or after `kmsctl -c {primary} disaster \
+                 give-back {owner}`."
+            ))
+        }
+        _ => KmsError::KeyUnavailable(arn),
+    }
+}
+
+/// Whether this site is the successor of the key's owner, and the key does not show yet that the owner was dismissed, or
+/// admitted again.
+pub(crate) fn has_outdated_failback(state: &State, key: &Key) -> bool {
+    let awaits_failback = key.multi_region.iter().any(|copy| copy.lost_home.is_some());
+    state.other_owner(key).is_some()
+        && state.has_role(key)
+        && awaits_failback == state.has_dismissed_owner(key)
+}
+
+/// Updates a key that [`has_outdated_failback`]. Once its owner is dismissed, this site deletes it on schedule, so a
+/// waiting period starts anew.
+pub(crate) fn update_failback(state: &State, key: &mut Key) {
+    let is_dismissed = state.has_dismissed_owner(key);
+    let lost_home = if is_dismissed { None } else { key.owner().cloned() };
+    if let Some(copy) = &mut key.multi_region {
+        copy.lost_home = lost_home;
+    }
+
+    if is_dismissed
+        && let Some(own) = state.region()
+        && let Some(deletion) = key.deletion.filter(|deletion| !deletion.is_final)
+        && let Some(link) = key.link_mut()
+    {
+        let disable = new_disable(&own.name, &link.disables, state.log_time());
+        let restarted = Deletion::after_days(deletion.pending_window_days, disable.at);
+        merge(state, &mut link.disables, &[disable]);
+        key.deletion = Some(restarted);
+    }
+}
+
 /// Whether a region can hold a copy and take it over.
 pub(crate) fn can_hold(state: &State, region: &RegionName) -> bool {
     state.site(region).is_some() && state.is_member(region) && state.is_council_member()
 }
 
-/// The regions in which the primary of a protected key must request a copy. A partner looks only after the owner's.
+/// The regions in which the primary of a protected key must request a copy. While the owner may return, a
+/// successor chooses partners only for a new key.
 pub(crate) fn missing_copies(state: &State, key: &Key) -> Vec<RegionName> {
     let Some((owner, copy)) = key.owner().zip(key.multi_region.as_deref()) else {
         return Vec::new();
@@ -150,24 +230,30 @@ pub(crate) fn missing_copies(state: &State, key: &Key) -> Vec<RegionName> {
         return Vec::new();
     }
 
-    let partners = if state.is_partner_copy(key) {
-        None
-    } else {
+    let partners = if acts_as_owner(state, key) || state.key(&key.name).is_none() {
         state.partners_of(key.name.account)
+    } else {
+        None
     };
     partners
         .into_iter()
         .flatten()
+        .filter(|partner| *partner != owner)
         .chain([owner])
         .filter(|region| !copy.replicas.contains_key(region) && can_hold(state, region))
         .cloned()
         .collect()
 }
 
-/// Whether this region owns the key, and no longer wants a copy in `region`.
+/// Whether this site decides where a protected key has copies, provided that it is the primary.
+pub(crate) fn acts_as_owner(state: &State, key: &Key) -> bool {
+    !state.is_partner_copy(key) || state.has_dismissed_owner(key)
+}
+
+/// Whether this site [`acts_as_owner`], and no longer wants a copy in `region`.
 pub(crate) fn is_unwanted(state: &State, key: &Key, region: &RegionName) -> bool {
     key.owner().is_some()
-        && !state.is_partner_copy(key)
+        && acts_as_owner(state, key)
         && state
             .partners_of(key.name.account)
             .is_some_and(|partners| !partners.contains(region))

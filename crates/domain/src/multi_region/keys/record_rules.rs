@@ -5,7 +5,8 @@ use super::incoming::RecordView;
 use crate::State;
 use crate::fault_injection::{Fault, is_injected, keys_per_account};
 use crate::feature_level::{
-    DECLINES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOKED_TAKEOVER_LEVEL,
+    DECLINES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, MANAGEMENT_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
+    REVOKED_TAKEOVER_LEVEL,
 };
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
@@ -15,7 +16,7 @@ use crate::state::copies::{
     accepts_lost_materials, current_failover, has_newer_record, is_known_to_hold, lacks_material,
 };
 use crate::state::{ClaimStatus, CopyStatus};
-use crate::vocabulary::{Epoch, Incarnation, MaterialId, Principal};
+use crate::vocabulary::{Epoch, Incarnation, MaterialId, Principal, RegionName};
 use std::sync::Arc;
 
 named_rules! {
@@ -48,7 +49,7 @@ named_rules! {
         /// Refuse.
         UnknownResolution(u64),
         /// The sender is not the record's primary, and that primary is not lost. Refuse. The rule also applies if a
-/// partner requests a copy of a protected key, except in its owner after a loss.
+/// partner requests a copy of a protected key, unless a failover or a split brain explains that.
         NotFromPrimary,
         /// A resolution has ended the record's epoch or the epoch that it offers. Refuse, unless this copy is
         /// claiming and the sender has a copy: a claimant must learn everything that other copies know. If
@@ -209,11 +210,7 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     }
 
     let owner = view.record.owner();
-    let is_returned = |owner| {
-        (state.loss(owner).is_some() || state.tombstone(&view.key).is_some())
-            && state.region().is_some_and(|own| own.name == *owner)
-    };
-    if view.creation.is_some() && owner.is_some_and(|owner| owner != view.from && !is_returned(owner)) {
+    if view.creation.is_some() && owner.is_some_and(|owner| !may_act_for(state, view, owner)) {
         return RecordRule::NotFromPrimary;
     }
 
@@ -247,6 +244,26 @@ fn classify_without_copy<'a>(state: &'a State, view: &'a RecordView<'_>) -> Reco
     }
 
     RecordRule::Create
+}
+
+/// Whether the sender may request a copy of a protected key of `owner` in this region.
+fn may_act_for(state: &State, view: &RecordView<'_>, owner: &RegionName) -> bool {
+    let is_own = state.region().is_some_and(|own| own.name == *owner);
+    let was_lost = state.loss(owner).is_some();
+    if owner == view.from || (is_own && (was_lost || state.tombstone(&view.key).is_some())) {
+        return true;
+    }
+
+    // Settling a split brain discards the resolution under which the losing side created keys for the other.
+    let losses = state
+        .loss(view.from)
+        .into_iter()
+        .flat_map(|loss| &loss.resolutions);
+    let lost_split_brain = losses
+        .filter_map(|number| state.resolution(*number))
+        .any(|resolution| resolution.motion.is_break_glass());
+
+    state.has_level(MANAGEMENT_LEVEL) && (was_lost || lost_split_brain)
 }
 
 /// The rule that rejects a record because of the council's resolutions, if any.

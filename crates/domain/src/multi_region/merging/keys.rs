@@ -7,7 +7,7 @@ use super::{Merge, was_present_at};
 use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::limits::ALIASES_PER_KEY_MAX;
 use crate::model::history::Version;
-use crate::model::key::Key;
+use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{Linked, SharedRecord};
 use crate::model::recovery::Takeover;
 use crate::model::setting::{Setting, Value, differences};
@@ -15,6 +15,7 @@ use crate::multi_region::keys::linking::{follow_aliases, with_own_arn};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::kmip::set_object;
 use crate::rules::validation::check_text_bytes;
+use crate::state::Direction;
 use crate::vocabulary::{AliasName, RegionName};
 use crate::{Changes, KmsError, Reply, State};
 use std::borrow::Cow;
@@ -182,14 +183,20 @@ fn is_alias_changed_elsewhere(state: &State, key: &Key, alias: &AliasName) -> bo
     let Some((takeover, own)) = takeover.zip(state.region()) else {
         return false;
     };
-    if !state.has_role(key) || key.owner().is_some() {
+    if !state.has_role(key) || key.owner() == Some(&own.name) {
         return false;
     }
 
     let setting = Setting::Alias(alias.clone());
-    let others = state
-        .keys_of(key.name.account, None)
-        .filter(|other| other.name != key.name);
+    let account = key.name.account;
+    let ids: Vec<_> = match key.owner() {
+        Some(owner) => state.protected_key_ids(owner, account, None).collect(),
+        None => state.key_ids_of(account, None, Direction::Ascending).collect(),
+    };
+    let others = ids
+        .into_iter()
+        .filter(|key_id| *key_id != key.name.key_id)
+        .filter_map(|key_id| state.key(&KeyName { account, key_id }));
     let histories = others
         .filter_map(|other| other.history())
         .filter(|history| !history.last_edits.is_empty());

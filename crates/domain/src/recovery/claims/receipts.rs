@@ -8,6 +8,7 @@ use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::recovery::{FailoverProgress, Yield};
 use crate::model::rows::{Region, RowKey};
 use crate::multi_region::keys::materials::{forget_earlier_holdings, holds_all, record_materials_held};
+use crate::multi_region::keys::protection::acts_as_owner;
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
 use crate::recovery::release::erase;
@@ -112,7 +113,7 @@ pub(crate) fn apply_claim_receipt(
             failover.yielded_by.insert(from.clone(), yielded);
         }
         ClaimReceiptRule::RestoredCopyUnwanted | ClaimReceiptRule::ClaimantUnknown
-            if state.is_partner_copy(held) =>
+            if !acts_as_owner(state, held) =>
         {
             if held.owner() == Some(from) && !state.is_lost(from) {
                 erase(state, held, None, changes);

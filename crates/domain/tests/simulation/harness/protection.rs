@@ -1,9 +1,11 @@
 //! The work of callers, operators and leaders on protected accounts.
 
 use super::world::World;
-use kms_domain::model::command::{DisableLinkedKey, ProtectKeys, ProtectedAccount};
+use kms_domain::model::command::{
+    CreateKey, CreateKeyFor, DeleteAlias, DisableLinkedKey, ProtectKeys, ProtectedAccount, SetAlias,
+};
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::KeyId;
+use kms_domain::vocabulary::{AliasName, KeyId};
 use kms_domain::{Command, KmsError, Reply};
 
 impl World {
@@ -14,13 +16,41 @@ impl World {
     }
 
     pub(crate) fn create_ordinary_key(&mut self, here: usize) -> Result<KeyName, KmsError> {
+        let create = self.ordinary_key(here);
+        let name = create.name;
+        self.propose_now(here, Command::CreateKey(Box::new(create)))
+            .and(Ok(name))
+    }
+
+    /// Has `here` create a key under the name of the region `owner`.
+    pub(crate) fn create_key_for(&mut self, here: usize, owner: usize) -> Result<KeyName, KmsError> {
+        let create = CreateKeyFor {
+            owner: self.regions[owner].name.clone(),
+            key: self.ordinary_key(here),
+        };
+        let name = create.key.name;
+        self.propose_now(here, Command::CreateKeyFor(Box::new(create)))
+            .and(Ok(name))
+    }
+
+    fn ordinary_key(&mut self, here: usize) -> CreateKey {
         let Command::CreateKey(mut create) = self.create_key(here) else {
             unreachable!("create_key returns CreateKey");
         };
         create.name.key_id = KeyId::uuid(create.name.key_id.bytes);
         create.multi_region = None;
-        let name = create.name;
-        self.propose_now(here, Command::CreateKey(create)).and(Ok(name))
+        *create
+    }
+
+    /// The command with which `here` deletes an alias in the region of `key`.
+    pub(crate) fn delete_alias(&self, here: usize, key: KeyName, alias: AliasName) -> Command {
+        let state = &self.regions[here].state;
+        if state.key(&key).is_some_and(|key| state.is_partner_copy(key)) {
+            return Command::DeleteAliasOf(SetAlias { alias, key });
+        }
+
+        let account = key.account;
+        Command::DeleteAlias(DeleteAlias { account, alias })
     }
 
     /// Has `here` copy its ordinary keys to all other sites, or to none.

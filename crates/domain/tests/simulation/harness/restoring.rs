@@ -38,15 +38,18 @@ impl World {
         region.queue.clear();
         region.old_leader = None;
         region.restored = true;
-        // Operators no longer pair the former incarnation, and pending calls to it have ended without a
-        // response.
+        self.end_calls_to_former_incarnation();
+        self.assert_silent(here);
+    }
+
+    /// Operators no longer pair a former incarnation, and pending calls to it end without a response.
+    pub(super) fn end_calls_to_former_incarnation(&mut self) {
         for region in &mut self.regions {
             let is_late =
                 |command: &Command| matches!(command, Command::PairRegion(_) | Command::NoteReceipt(_));
             region.queue.retain(|queued| !is_late(&queued.proposal.command));
         }
         self.network = Network::new(NetworkQuality::UNRELIABLE);
-        self.assert_silent(here);
     }
 
     /// Runs random steps, and asserts after each that the restored regions ship nothing.

@@ -134,6 +134,16 @@ impl World {
         }
     }
 
+    /// Replaces a region with an empty one of the same name, which is paired with no other.
+    pub(crate) fn recreate(&mut self, here: usize) {
+        let old = &self.regions[here];
+        self.bootstrap(old.name.clone(), old.region().is_witness);
+        self.regions.swap_remove(here);
+        self.regions[here].restored = true;
+        self.pulse(here);
+        self.end_calls_to_former_incarnation();
+    }
+
     fn bootstrap(&mut self, name: RegionName, is_witness: bool) {
         let signing_public = self.prng.bytes();
         let bootstrap = Bootstrap {

@@ -7,7 +7,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
-use kms_domain::model::command::{DeleteAlias, PutKeyPolicy, ScheduleKeyDeletion, SetAlias};
+use kms_domain::model::command::{PutKeyPolicy, ScheduleKeyDeletion, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{Linked, Role};
 use kms_domain::model::setting::Value;
@@ -26,7 +26,7 @@ pub(super) fn installation(seed: u64, regions: usize, witness: Option<usize>) ->
 
 /// Returns two sites and a witness, with a converted key of region 0. Also returns that region's state before the key's
 /// creation, before its conversion, and now.
-fn protected() -> (World, KeyName, [State; 3]) {
+pub(super) fn protected() -> (World, KeyName, [State; 3]) {
     let mut world = installation(1, 3, Some(2));
     let empty = world.regions[0].state.clone();
     let key = world.create_ordinary_key(0).unwrap();
@@ -56,8 +56,21 @@ pub(super) fn fail_back(world: &mut World) {
 }
 
 pub(super) fn restore(world: &mut World, here: usize, backup: &State) {
-    let others: Vec<usize> = (0..world.regions.len()).filter(|other| *other != here).collect();
     world.restore(here, backup);
+    readmit(world, here);
+}
+
+/// Replaces a region with an empty one, which has adopted all resolutions afterwards.
+pub(super) fn recreate(world: &mut World, here: usize) {
+    world.recreate(here);
+    readmit(world, here);
+    for _ in 0..=world.resolutions.len() {
+        (0..world.regions.len()).for_each(|region| world.learn_resolution(region));
+    }
+}
+
+fn readmit(world: &mut World, here: usize) {
+    let others: Vec<usize> = (0..world.regions.len()).filter(|other| *other != here).collect();
     world.heal(NetworkQuality::RELIABLE);
     world.pair_again(here, &others);
     world.readmit(here, &others, Vec::new());
@@ -262,8 +275,12 @@ fn run_seeds(mut workload: impl FnMut(&mut World)) {
             world.heal(NetworkQuality::RELIABLE);
             world.settle_split_brain();
         } else if world.prng.chance(70) {
-            let backup = world.prng.pick(&backups).unwrap();
-            restore(&mut world, restored, backup);
+            if world.prng.chance(20) {
+                recreate(&mut world, restored);
+            } else {
+                let backup = world.prng.pick(&backups).unwrap();
+                restore(&mut world, restored, backup);
+            }
             (0..2).for_each(|_| workload(&mut world));
         }
         world.recover_and_converge(&[restored]);
@@ -304,18 +321,41 @@ fn run_randomly(world: &mut World) {
             (8, _) => world.give_back(here),
             (9, Some(key)) => world.decide(here, None, Command::CreateAlias(SetAlias { alias, key })),
             (10, Some(key)) => world.decide(here, None, Command::UpdateAlias(SetAlias { alias, key })),
-            (11, Some(key)) => world.decide(
-                here,
-                None,
-                Command::DeleteAlias(DeleteAlias {
-                    account: key.account,
-                    alias,
-                }),
-            ),
+            (11, Some(key)) => world.decide(here, None, world.delete_alias(here, key, alias)),
+            (14..=17, _) => manage_other_region(world, here),
             (12..=13, _) => drop(world.round()),
             _ => drop(world.maintain_protection(here)),
         }
     }
+}
+
+/// Creates a key and an alias for a region that `here` has succeeded. The owner may set the same alias meanwhile.
+fn manage_other_region(world: &mut World, here: usize) {
+    let state = world.regions[here].state.clone();
+    let is_managed = |owner: &usize| state.manages(&world.regions[*owner].name, world.principal.account());
+    let Some(owner) = world.sites().into_iter().find(is_managed) else {
+        return;
+    };
+
+    let mut keys: Vec<KeyName> = state.keys().map(|key| key.name).collect();
+    if keys.len() < 6 {
+        keys = Vec::from_iter(world.create_key_for(here, owner));
+    }
+    let Some(key) = world.prng.pick(&keys).copied() else {
+        return;
+    };
+
+    let alias = format!("alias/{}", world.prng.below(3)).parse().unwrap();
+    let command = match world.prng.below(5) {
+        0..=1 => Command::CreateAlias(SetAlias { alias, key }),
+        2 => Command::UpdateAlias(SetAlias { alias, key }),
+        3 => world.delete_alias(here, key, alias),
+        _ => Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
+            key,
+            pending_window_days: 7,
+        }),
+    };
+    world.decide(here, None, command);
 }
 
 /// Panics unless every site has every key as its owner does, and the owner is the primary.

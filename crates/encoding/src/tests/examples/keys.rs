@@ -1,7 +1,7 @@
 //! Examples of the commands and rows of keys.
 
 use super::*;
-use kms_domain::model::command::{AdoptKey, RecoverKey};
+use kms_domain::model::command::{AdoptKey, CreateKeyFor, RecoverKey};
 
 pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
     let key = key();
@@ -15,6 +15,10 @@ pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
         tags: tags(),
         multi_region: Some(incarnation()),
         material: Some(new_material()),
+    };
+    let create_for = CreateKeyFor {
+        owner: "us-east-1".parse().unwrap(),
+        key: create.clone(),
     };
     let description = UpdateKeyDescription {
         key,
@@ -88,6 +92,8 @@ pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
         ("schedule-key-deletion", Command::ScheduleKeyDeletion(deletion)),
         ("cancel-key-deletion", Command::CancelKeyDeletion(key)),
         ("create-alias", Command::CreateAlias(set_alias.clone())),
+        ("create-key-for", Command::CreateKeyFor(Box::new(create_for))),
+        ("delete-alias-of", Command::DeleteAliasOf(set_alias.clone())),
         ("update-alias", Command::UpdateAlias(set_alias)),
         ("delete-alias", Command::DeleteAlias(delete_alias)),
         ("tag-resource", Command::TagResource(tag)),

@@ -1,17 +1,67 @@
 //! A partner erases its copy of a protected key only after the owner has deleted the key, or has released the copy while
-//! it held every material. No message schedules a deletion that the owner has not completed before. Partners hide their
-//! copies, and witnesses have none.
+//! it held every material. A message schedules the owner's deletion only if it has completed one before, or once for each
+//! that a successor has scheduled. A successor deletes a key only after the owner's dismissal. Either of them first waits
+//! for the full period. Partners hide their copies, and witnesses have none.
 
 use super::{AppliedEntry, Invariant, key_changes};
-use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::{KeyReference, MaterialId};
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::state::LossStatus;
+use kms_domain::vocabulary::{Incarnation, KeyReference, MaterialId, Timestamp};
 use kms_domain::{Command, Row, RowKey};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default, Clone)]
 pub(crate) struct ProtectedKeysAreSafe {
     deleted: BTreeSet<KeyName>,
     released: BTreeSet<(KeyName, MaterialId)>,
+    /// How often successors have scheduled each key's deletion.
+    scheduled_by_successor: BTreeMap<KeyName, usize>,
+    /// How often a message has scheduled it in each incarnation of the owner.
+    scheduled_by_message: BTreeMap<(Incarnation, KeyName), usize>,
+    /// The earliest log time at which each incarnation of a site may delete the key.
+    earliest_deletion: BTreeMap<(Incarnation, KeyName), Timestamp>,
+}
+
+impl ProtectedKeysAreSafe {
+    /// Records the start of a waiting period: the copy's deletion is new, or its owner has just been dismissed.
+    fn record_waiting_period(&mut self, entry: &AppliedEntry<'_>, before: Option<&Key>, key: &Key) {
+        let Some(deletion) = key.deletion else {
+            return;
+        };
+        let state = &entry.here.state;
+        let awaits_failback = |key: &Key| key.multi_region.iter().any(|copy| copy.lost_home.is_some());
+        let is_successor = state.is_partner_copy(key) && !key.is_replica();
+        let is_dismissal = is_successor && before.is_some_and(awaits_failback) && !awaits_failback(key);
+        if !is_dismissal && before.is_some_and(|key| key.deletion.is_some()) {
+            return;
+        }
+
+        if is_successor {
+            *self.scheduled_by_successor.entry(key.name).or_default() += 1;
+        }
+        let earliest = state.log_time().plus_days(deletion.pending_window_days);
+        self.earliest_deletion
+            .insert((entry.here.region().incarnation, key.name), earliest);
+    }
+
+    fn has_waited(&self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
+        let earliest = self
+            .earliest_deletion
+            .get(&(entry.here.region().incarnation, name));
+        matches!(entry.proposal.command, Command::Pulse(_))
+            && entry.here.state.check_fence().is_ok()
+            && earliest.is_none_or(|earliest| *earliest <= entry.here.state.log_time())
+    }
+
+    /// Counts a deletion that a message has scheduled at the owner, and returns whether a successor had asked for it.
+    fn count_scheduling_message(&mut self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
+        let count = self
+            .scheduled_by_message
+            .entry((entry.here.region().incarnation, name))
+            .or_default();
+        *count += 1;
+        *count <= self.scheduled_by_successor.get(&name).copied().unwrap_or(0)
+    }
 }
 
 impl Invariant for ProtectedKeysAreSafe {
@@ -34,12 +84,21 @@ impl Invariant for ProtectedKeysAreSafe {
                 continue;
             };
             let (name, command) = (key.name, &entry.proposal.command);
+            if let Some(after) = after {
+                self.record_waiting_period(entry, before.map(AsRef::as_ref), after);
+            }
+
+            let is_dismissed = state.loss_status(key.owner().unwrap()) == LossStatus::Dismissed;
             let is_allowed = match (state.is_partner_copy(key), after) {
                 (true, Some(_)) => {
                     state
                         .resolve(name.account, &KeyReference::KeyId(name.key_id))
                         .is_err()
                         && state.aliases_of_key(&name).next().is_none()
+                }
+                (true, None) if is_dismissed && !key.is_replica() => {
+                    self.deleted.insert(name);
+                    self.has_waited(entry, name)
                 }
                 (true, None) => {
                     self.deleted.contains(&name)
@@ -63,12 +122,11 @@ impl Invariant for ProtectedKeysAreSafe {
                     !is_scheduled
                         || matches!(command, Command::ScheduleKeyDeletion(_))
                         || self.deleted.contains(&name)
+                        || self.count_scheduling_message(entry, name)
                 }
                 (false, None) => {
                     let is_repeated = !self.deleted.insert(name);
-                    matches!(command, Command::Pulse(_))
-                        && state.check_fence().is_ok()
-                        && (is_repeated || !key.is_replica())
+                    self.has_waited(entry, name) && (is_repeated || !key.is_replica())
                 }
             };
             if !is_allowed {
