@@ -86,7 +86,7 @@ fn pending_failback(config: &Config, state: &State) -> Option<String> {
         .protected_key_regions()
         .find(|(owner, primary)| **owner == config.region && primary != owner)?;
     Some(format!(
-        "{primary} has taken over its protected keys, which cannot be deleted or get aliases until you run `kmsctl -c {primary} disaster give-back {own}`"
+        "{primary} has taken over its protected keys, whose deletions do not complete until you run `kmsctl -c {primary} disaster give-back {own}`"
     ))
 }
 

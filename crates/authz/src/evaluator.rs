@@ -4,7 +4,7 @@
 use crate::disputes::{enforce_disputes, iam_records, returned_states};
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
-use crate::guests::is_allowed_for_guests;
+use crate::guests::{is_allowed_for_guests, stand_in_serves};
 use crate::identity::Identity;
 use crate::key_policy::{find_iam_resource, find_principal};
 use crate::services::ServicePrincipals;
@@ -13,7 +13,7 @@ use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::model::key::Key;
-use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal};
+use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal, RegionName};
 use kms_domain::{Guard, Operation, State};
 use kms_policy::{
     CallerKind, Document, Grantee, Kind, Layer, Policies, ResourcePolicy, Services, SessionArn,
@@ -164,6 +164,19 @@ fn access_key_is_valid(state: &State, principal: &Principal, id: &AccessKeyId, r
 fn account_is_active(state: &State, account: AccountId) -> bool {
     let row = state.account(account);
     row.is_none_or(|row| row.status == AccountStatus::Active)
+}
+
+/// The region that policies see. A partner decides on a protected key as its owner would. It also creates, lists and
+/// names keys as the addressed region would, so that a failover gives no caller further permissions.
+fn deciding_region<'r>(request: &'r Request<'_>, resource: &'r Resource) -> &'r RegionName {
+    let other = match (resource, request.action) {
+        (Resource::Key(resolved), _) => resolved.key.owner(),
+        (_, Action::Kms(operation)) if !stand_in_serves(operation) => {
+            request.context.addressed_region.as_ref()
+        }
+        _ => None,
+    };
+    other.unwrap_or(&request.context.region)
 }
 
 /// Whether a service may perform the action on a caller's behalf. Services may use and describe keys.
@@ -350,8 +363,7 @@ impl Evaluation<'_> {
         };
         let grant = key.and_then(|key| self.find_grant(key, id, grantee));
 
-        // A partner decides on a protected key as its owner would.
-        let region = key.and_then(|key| key.owner()).unwrap_or(&request.context.region);
+        let region = deciding_region(request, resource);
         let services = ServicePrincipals::of(state, request.context, region);
         let facts = RequestFacts {
             state,
@@ -376,7 +388,7 @@ impl Evaluation<'_> {
         let policy_request = kms_policy::Request {
             caller,
             action: &request.action.to_string(),
-            resource: &resource.arn(&request.context.region),
+            resource: &resource.arn(region),
             owner: owner.as_str(),
             facts: &facts,
         };

@@ -4,7 +4,7 @@
 use crate::CallAction;
 use crate::call::Call;
 use crate::change::AuthorizedChange;
-use crate::stand_in::{check_has_grants, check_manageable, check_shared, local_reference};
+use crate::stand_in::{check_has_grants, check_manageable, check_manager, check_shared, local_reference};
 use crate::validation::{KeyForms, key_reference};
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request, Resource};
 use kms_domain::key_states::check_state;
@@ -196,6 +196,11 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
         resource: Resource,
         grant: Option<&Grant>,
     ) -> Result<Authorized, OperationError> {
+        // Its listings would be incomplete, and existing keys would seem to be missing.
+        if matches!(self.action, Action::Kms(_)) && self.state.is_awaiting_its_keys() {
+            self.state.check_fence()?;
+        }
+
         let decided = kms_authz::authorize(self.state, self.request(resource, grant));
         self.call
             .record_ruling(decided.as_ref().map_or_else(Denied::ruling, Authorized::ruling));
@@ -305,6 +310,17 @@ impl<'a> Authorizer<'a> {
         kms_authz::would_allow(self.state, &authorizer.request(on.clone(), None), policy)
     }
 
+    /// Returns the addressed region, if this site creates and lists the caller's keys in its place.
+    ///
+    /// # Errors
+    /// If the call is addressed to a region that this site does not manage for the caller's account.
+    pub fn managed_region(&self) -> Result<Option<&'a RegionName>, KmsError> {
+        match &self.context.addressed_region {
+            Some(addressed) => check_manager(self.state, self.call, addressed).map(|()| Some(addressed)),
+            None => Ok(None),
+        }
+    }
+
     /// Authorizes the action on a key that is about to be created.
     pub fn new_key(&self, name: KeyName) -> Result<Authorized, OperationError> {
         self.authorize(Resource::AbsentKey(name))
@@ -318,10 +334,48 @@ impl<'a> Authorizer<'a> {
     /// Authorizes the action on the key that an alias currently points to, if any. Updating or deleting an
     /// alias needs permission on that key.
     pub fn key_of_alias(&self, alias: &AliasName) -> Result<Option<KeyName>, OperationError> {
+        // A failover can leave an alias on two protected keys, which then both lose it.
+        let mut protected = None;
+        for key in self.protected_keys_named(alias) {
+            protected = Some(self.reference(&KeyReference::KeyId(key.key_id))?.name());
+        }
+        if protected.is_some() {
+            return Ok(protected);
+        }
+
         let Ok(resolved) = self.resolve(&KeyReference::Alias(alias.clone())) else {
             return Ok(None);
         };
         Ok(Some(self.resolved(resolved, None)?.name()))
+    }
+
+    /// Authorizes the action on the key that an alias is to name.
+    pub fn alias_target(
+        &self,
+        alias: &AliasName,
+        (member, text): (&str, &str),
+    ) -> Result<AuthorizedKey, OperationError> {
+        let key = self.key(member, text, KeyForms::IdOrArn)?;
+
+        // A stand-in stores the aliases of linked keys among its own, and those of protected keys apart from them.
+        if key.row().owner().is_none() && !self.protected_keys_named(alias).is_empty() {
+            return Err(KmsError::AlreadyExists(format!(
+                "{alias} names a protected key. Delete it before you give its name to a multi-Region key."
+            ))
+            .into());
+        }
+        Ok(key)
+    }
+
+    /// The protected keys of the addressed region that have an alias.
+    fn protected_keys_named(&self, alias: &AliasName) -> Vec<KeyName> {
+        let Some(addressed) = &self.context.addressed_region else {
+            return Vec::new();
+        };
+        let keys = self
+            .state
+            .protected_keys_named(addressed, self.call.account(), alias);
+        keys.map(|key| key.name).collect()
     }
 
     /// Parses a key identifier, resolves it and authorizes the action on the key. `member` is the name of the

@@ -9,8 +9,9 @@ pub use route::{BLOCK_ADVICE, Route, manages_linked_key, with_alternatives};
 
 use crate::{Call, Service};
 use kms_authz::{has_copy_in, stand_in_serves};
-use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
+use kms_domain::feature_level::{MANAGEMENT_LEVEL, SHARED_GRANTS_LEVEL};
 use kms_domain::model::key::Key;
+use kms_domain::state::LossStatus;
 use kms_domain::vocabulary::{KeyReference, RegionName};
 use kms_domain::{KmsError, Operation, Resolved, State};
 use kms_platform::errors::OperationError;
@@ -34,10 +35,17 @@ impl Routing {
             .addressed_region
             .as_ref()
             .unwrap_or(&call.context.region);
-        if let Some(copy) = &key.multi_region
-            && key.is_replica()
+        let Some(copy) = &key.multi_region else {
+            return;
+        };
+
+        let has_failed_over = match key.owner() {
+            Some(owner) => copy.epoch.region != *owner,
+            None => copy.lost_home.as_ref() == Some(addressed),
+        };
+        if key.is_replica()
             && is_shared(key, call.action)
-            && (call.action == Operation::EnableKey || copy.lost_home.as_ref() == Some(addressed))
+            && (has_failed_over || call.action == Operation::EnableKey)
         {
             self.primary.get_or_init(|| copy.epoch.region.clone());
         }
@@ -73,16 +81,42 @@ pub(crate) fn check_manageable(resolved: &Resolved, operation: Operation) -> Res
     Err(KmsError::NotFound(format!("{} is not linked.", resolved.arn)))
 }
 
-/// Whether another copy of the key can run an operation that manages it.
+/// Whether another copy of the key can run an operation that manages it. The copies of a protected key share everything.
 fn is_shared(key: &Key, operation: Operation) -> bool {
-    key.link_in_force().is_some()
-        && match operation {
-            // Only the owner of a protected key knows which alias names are free.
-            Operation::CreateAlias | Operation::UpdateAlias | Operation::DeleteAlias => key.owner().is_none(),
-            Operation::UpdateKeyDescription | Operation::CancelKeyDeletion => key.owner().is_some(),
-            _ if is_about_grants(operation) => key.owner().is_some(),
-            _ => true,
+    let is_regional = is_about_grants(operation)
+        || matches!(
+            operation,
+            Operation::UpdateKeyDescription | Operation::ScheduleKeyDeletion | Operation::CancelKeyDeletion
+        );
+    key.owner().is_some() || (key.link_in_force().is_some() && !is_regional)
+}
+
+/// Checks that this site manages the caller's account in the `addressed` region. If a third site does, the call goes there.
+pub(crate) fn check_manager(state: &State, call: &Call, addressed: &RegionName) -> Result<(), KmsError> {
+    let account = call.account();
+    if state.manages(addressed, account) {
+        return Ok(());
+    }
+
+    let manager = state.manager_of(addressed);
+    if manager != addressed && *manager != call.context.region {
+        if let Some(routing) = &call.routing {
+            routing.primary.get_or_init(|| manager.clone());
         }
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{manager} manages {addressed}. Send this request there."
+        )));
+    }
+    Err(KmsError::DependencyTimeout(format!(
+        "{} is standing in for {addressed} and cannot serve this request: it creates and lists keys only after a failover, \
+         for protected accounts, and from feature level {MANAGEMENT_LEVEL}",
+        call.context.region
+    )))
+}
+
+/// Whether this site's errors are final for the callers of `addressed`, because that region's own site will not return.
+fn has_replaced(state: &State, addressed: &RegionName) -> bool {
+    state.loss_status(addressed) == LossStatus::Dismissed && state.is_successor_of(addressed)
 }
 
 const fn is_about_grants(operation: Operation) -> bool {
@@ -189,6 +223,7 @@ impl Service {
     /// `addressed` region would have responded, and an application might discard data whose key is "not found".
     pub fn error_for_caller(&self, addressed: Option<&RegionName>, error: OperationError) -> OperationError {
         match addressed {
+            Some(addressed) if has_replaced(&self.node.view().state, addressed) => error,
             Some(addressed) if depends_on_region(&error) => OperationError::Timeout(format!(
                 "{own} is standing in for {addressed} and cannot serve this request; try again later. The \
                  audit trail of {own} has the reason.",

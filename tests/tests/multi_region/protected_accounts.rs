@@ -318,15 +318,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
         )
         .await?;
     sites
-        .expect(OWNER, "ScheduleKeyDeletion", on(&kept), "give-back")
-        .await?;
-    sites
-        .expect(
-            OWNER,
-            "DeleteAlias",
-            json!({"AliasName": "alias/kept"}),
-            "give-back",
-        )
+        .call(OWNER, "DeleteAlias", json!({"AliasName": "alias/kept"}))
         .await?;
     reported(&sites.cluster, "protection_incomplete", "give-back").await?;
     Box::pin(disputes::settle_user(&sites)).await?;

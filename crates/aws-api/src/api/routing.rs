@@ -170,9 +170,16 @@ impl Router<'_> {
         auth: &AuthHeaders,
         incoming: AuthenticatedRequest<'_>,
     ) -> Result<Outcome, Refusal> {
+        // A call that a partner has forwarded to its addressed region may go on once more. At the primary it is
+        // addressed to another region, so it ends there.
+        let forwarder = match self.addressed {
+            Some(_) => self.forwarder,
+            None => self.api.forwarder.as_ref(),
+        };
+
         let (result, routing) = self.run_here(auth, incoming).await;
         if let Err(Refusal::Operation(OperationError::Kms(KmsError::UnsupportedOperation(_)))) = result
-            && let Some((forwarder, primary)) = self.forwarder.zip(routing.primary())
+            && let Some((forwarder, primary)) = forwarder.zip(routing.primary())
             && self.api.service.replication.is_partner(primary)
         {
             let primary = forwarder.peer(&self.api.authenticator, primary.clone());

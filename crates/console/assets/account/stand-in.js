@@ -48,7 +48,7 @@ export function explainStandIn(error, operation) {
 function render() {
   const { region, standIn } = config;
   const text =
-    "You can find, use and disable protected and linked keys. Their policies, tags and rotation need " +
-    `${region} or a failover. Listing, creating and deleting keys need ${region}.`;
+    "You can find, use and disable protected and linked keys. Other changes need " +
+    `${region} or a failover. The list of keys needs ${region}.`;
   fill(banner, standIn && notice("warning", `${standIn} is standing in for ${region}`, h("p", {}, text)));
 }

@@ -4,7 +4,7 @@ use kms_domain::Command;
 use kms_domain::model::command::SetAlias;
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
-use kms_service::validation::{KeyForms, alias_name, target_key};
+use kms_service::validation::{alias_name, target_key};
 use kms_service::{Call, Service};
 
 /// Creates an alias for a key. The caller needs permission on both the alias and the key.
@@ -17,14 +17,14 @@ pub(crate) async fn create_alias(
     if alias.is_reserved() {
         return Err(OperationError::ReservedAlias);
     }
-    let (member, target) = target_key(&request.target_key_id)?;
+    let target = target_key(&request.target_key_id)?;
     service
         .change(
             call,
             &request,
             |authorizer| {
                 authorizer.alias(&alias)?;
-                authorizer.key(member, target, KeyForms::IdOrArn)
+                authorizer.alias_target(&alias, target)
             },
             |key| {
                 Ok(key.to_change(Command::CreateAlias(SetAlias {

@@ -1,6 +1,6 @@
 //! The DeleteAlias operation.
 
-use kms_domain::model::command::DeleteAlias;
+use kms_domain::model::command::{DeleteAlias, SetAlias};
 use kms_domain::vocabulary::AliasArn;
 use kms_domain::{Command, KmsError};
 use kms_platform::errors::OperationError;
@@ -26,21 +26,25 @@ pub(crate) async fn delete_alias(
                 let key = authorizer.key_of_alias(&alias)?;
                 Ok((authorizer.alias(&alias)?, key))
             },
-            |(allowed, _)| {
+            |(allowed, key)| {
                 let state = allowed.state();
-                if state.alias(account, &alias).is_none() {
-                    let region = region_of(state)?.clone();
+                let Some(key) = key.and_then(|key| state.key(&key)) else {
+                    let addressed = call.context.addressed_region.as_ref();
+                    let region = addressed.unwrap_or(region_of(state)?).clone();
                     return Err(KmsError::AliasNotFound(AliasArn {
                         region,
                         account,
                         alias: alias.clone(),
                     })
                     .into());
-                }
-                let command = Command::DeleteAlias(DeleteAlias {
-                    account,
-                    alias: alias.clone(),
-                });
+                };
+
+                let alias = alias.clone();
+                let command = if state.is_partner_copy(key) {
+                    Command::DeleteAliasOf(SetAlias { alias, key: key.name })
+                } else {
+                    Command::DeleteAlias(DeleteAlias { account, alias })
+                };
                 Ok(AuthorizedChange::new(allowed, command))
             },
         )

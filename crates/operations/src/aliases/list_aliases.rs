@@ -11,7 +11,7 @@ use kms_service::page::Listing;
 use kms_service::validation::KeyForms;
 use kms_service::{Call, Service};
 
-/// Lists the account's aliases in this region, or those of one key, sorted by name.
+/// Lists the account's aliases in the addressed region, or those of one key, sorted by name.
 pub(crate) async fn list_aliases(
     service: &Service,
     call: &Call,
@@ -29,17 +29,20 @@ pub(crate) async fn list_aliases(
             let position_of = |alias: &&std::sync::Arc<Alias>| alias.alias.to_string();
             let entry = |alias: &std::sync::Arc<Alias>| entry(alias, region);
             let page = match &request.key_id {
-                // Tools would create the aliases that seem to be missing.
-                None if addressed.is_some() => Err(KmsError::NotFound(
-                    "A stand-in lists only the aliases of one linked key.".into(),
-                )
-                .into()),
-                None => service.page(
-                    &listing,
-                    state.aliases_of(account, after.as_ref()),
-                    position_of,
-                    entry,
-                ),
+                None => match authorizer.managed_region()? {
+                    Some(managed) => service.page(
+                        &listing,
+                        state.aliases_in(managed, account, after.as_ref()),
+                        |alias| alias.alias.to_string(),
+                        |alias| entry(&alias),
+                    ),
+                    None => service.page(
+                        &listing,
+                        state.aliases_of(account, after.as_ref()),
+                        position_of,
+                        entry,
+                    ),
+                },
                 Some(key_id) => {
                     let key = authorizer.key("keyId", key_id, KeyForms::IdOrArn)?;
 

@@ -4,7 +4,7 @@ use kms_domain::Command;
 use kms_domain::model::command::SetAlias;
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
-use kms_service::validation::{KeyForms, alias_name, target_key};
+use kms_service::validation::{alias_name, target_key};
 use kms_service::{Call, Service};
 
 /// Points an alias to another key of the same type and usage. The caller needs permission on the alias
@@ -15,7 +15,7 @@ pub(crate) async fn update_alias(
     request: v1::UpdateAliasRequest,
 ) -> Result<v1::UpdateAliasResponse, OperationError> {
     let alias = alias_name(&request.alias_name)?;
-    let (member, target) = target_key(&request.target_key_id)?;
+    let target = target_key(&request.target_key_id)?;
     service
         .change(
             call,
@@ -23,7 +23,7 @@ pub(crate) async fn update_alias(
             |authorizer| {
                 authorizer.alias(&alias)?;
                 authorizer.key_of_alias(&alias)?;
-                authorizer.key(member, target, KeyForms::IdOrArn)
+                authorizer.alias_target(&alias, target)
             },
             |key| {
                 Ok(key.to_change(Command::UpdateAlias(SetAlias {

@@ -6,7 +6,7 @@ use in_store::create_key_in_store;
 use kms_authz::{Authorized, Resource};
 use kms_crypto::KeyMaterial;
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
-use kms_domain::model::command::{CreateKey, NewMaterial};
+use kms_domain::model::command::{CreateKey, CreateKeyFor, NewMaterial};
 use kms_domain::model::key::KeyName;
 use kms_domain::rules::validation::tags_from_list;
 use kms_domain::vocabulary::tags::Tags;
@@ -58,8 +58,9 @@ pub(crate) async fn create_key(
     };
 
     let state = changed.state();
+    let addressed = call.context.addressed_region.as_ref();
     let arn = KeyArn {
-        region: region_of(state)?.clone(),
+        region: addressed.unwrap_or(region_of(state)?).clone(),
         account,
         key_id,
     };
@@ -85,7 +86,7 @@ async fn create_ordinary_key(
             call,
             request,
             |authorizer| authorize_with_policy(authorizer, request, name, options),
-            |allowed| decide_create_key(service, allowed, name, options, material.as_ref()),
+            |allowed| decide_create_key(service, call, allowed, name, options, material.as_ref()),
         )
         .await
 }
@@ -121,6 +122,7 @@ async fn first_material(
 
 fn decide_create_key(
     service: &Service,
+    call: &Call,
     allowed: &Authorized,
     name: KeyName,
     options: &KeyOptions,
@@ -136,8 +138,14 @@ fn decide_create_key(
     };
     let material = material.map(wrap).transpose()?;
     let wrapping_key = material.as_ref().map(|material| material.wrapped.wrapping_key);
-    let command = create_key_command(service, allowed.state(), name, options, material)?;
-    let decided = AuthorizedChange::new(allowed, Command::CreateKey(Box::new(command))).while_absent(name);
+
+    let key = create_key_command(service, allowed.state(), name, options, material)?;
+    let command = match call.context.addressed_region.clone() {
+        Some(owner) => Command::CreateKeyFor(Box::new(CreateKeyFor { owner, key })),
+        None => Command::CreateKey(Box::new(key)),
+    };
+
+    let decided = AuthorizedChange::new(allowed, command).while_absent(name);
     Ok(match wrapping_key {
         Some(wrapping_key) => decided.wrapped_under(wrapping_key),
         None => decided,
@@ -186,6 +194,15 @@ fn authorize_creation(
     name: KeyName,
     options: &KeyOptions,
 ) -> Result<Authorized, OperationError> {
+    if let Some(managed) = authorizer.managed_region()?
+        && (options.origin != KeyOrigin::AwsKms || options.multi_region)
+    {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "Another site manages {managed}. It creates only single-Region keys of origin AWS_KMS there."
+        ))
+        .into());
+    }
+
     let authorizer = authorizer.with_tags(&options.tags);
     if !options.tags.is_empty() {
         authorizer.for_action(Operation::TagResource).new_key(name)?;

@@ -4,6 +4,8 @@ mod query;
 mod search;
 mod visible;
 
+use itertools::Either;
+use kms_domain::KmsError;
 use kms_domain::state::Direction;
 use kms_domain::vocabulary::{KeyArn, KeyId};
 use kms_platform::errors::OperationError;
@@ -13,7 +15,7 @@ use kms_service::page::Listing;
 use kms_service::validation::constraint;
 use kms_service::{Call, Service};
 
-/// Lists the account's keys in this region, sorted by key id unless the request has a search.
+/// Lists the account's keys in the addressed region, sorted by key id unless the request has a search.
 pub(crate) async fn list_keys(
     service: &Service,
     call: &Call,
@@ -29,6 +31,13 @@ pub(crate) async fn list_keys(
     let own_keys = request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
 
     if request.search.is_some() {
+        if let Some(addressed) = &call.context.addressed_region {
+            return Err(KmsError::DependencyTimeout(format!(
+                "{} is standing in for {addressed} and cannot search its keys. List them without Search.",
+                service.region
+            ))
+            .into());
+        }
         return Box::pin(search::search_keys(service, call, request, own_keys)).await;
     }
 
@@ -38,13 +47,17 @@ pub(crate) async fn list_keys(
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
             let state = allowed.state();
-            let region = region_of(state)?;
+            let (region, ids) = match authorizer.managed_region()? {
+                Some(managed) => (managed, Either::Left(state.key_ids_in(managed, account, after))),
+                None => (
+                    region_of(state)?,
+                    Either::Right(state.key_ids_of(account, after, Direction::Ascending)),
+                ),
+            };
 
             let page = service.page(
                 &listing,
-                state
-                    .key_ids_of(account, after, Direction::Ascending)
-                    .take_while(|_| own_keys),
+                ids.take_while(|_| own_keys),
                 KeyId::to_string,
                 |key_id| {
                     let arn = KeyArn {

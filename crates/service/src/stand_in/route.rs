@@ -3,6 +3,7 @@
 //!
 //! `docs/guides/one-endpoint.md` has the resulting table.
 
+use super::has_replaced;
 use crate::{CallAction, Service};
 use kms_authz::{Context, stand_in_serves};
 use kms_domain::Operation;
@@ -34,12 +35,15 @@ const fn revokes_at_any_copy(operation: Operation) -> bool {
     )
 }
 
-/// Whether the operation reads or changes only what the copies of a linked key share.
+/// Whether the operation reads or changes only what the copies of protected or linked keys share.
 pub const fn manages_linked_key(operation: Operation) -> bool {
     matches!(
         operation,
-        Operation::DisableKey
+        Operation::CreateKey
+            | Operation::ListKeys
+            | Operation::DisableKey
             | Operation::EnableKey
+            | Operation::ScheduleKeyDeletion
             | Operation::CancelKeyDeletion
             | Operation::UpdateKeyDescription
             | Operation::GetKeyPolicy
@@ -104,17 +108,23 @@ impl Service {
         operation: Operation,
         error: OperationError,
     ) -> OperationError {
-        match error.exception() {
-            "NotFoundException" | "AccessDeniedException" | "AlreadyExistsException" => {
-                self.unmanaged(addressed, operation)
-            }
-            _ => error,
+        let view = self.node.view();
+        let is_uncertain = match error.exception() {
+            "NotFoundException" => !has_replaced(&view.state, addressed),
+            "AccessDeniedException" | "AlreadyExistsException" => !view.state.is_successor_of(addressed),
+            _ => false,
+        };
+
+        if is_uncertain {
+            self.unmanaged(addressed, operation)
+        } else {
+            error
         }
     }
 
     fn unmanaged(&self, addressed: &RegionName, operation: Operation) -> OperationError {
         let text = format!(
-            "{} is standing in for {addressed} and cannot serve this request: it manages only existing protected and linked keys, \
+            "{} is standing in for {addressed} and cannot serve this request: it manages only protected and linked keys, \
              for callers that their policies allow",
             self.region
         );
