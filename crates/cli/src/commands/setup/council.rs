@@ -1,6 +1,8 @@
 //! The step that forms the council, or admits the regions that were added to the topology.
 
-use kms_proto::admin::v1::{AdmitToCouncilRequest, Council, FormCouncilRequest, ListRegionPairsRequest};
+use kms_proto::admin::v1::{
+    AdmitToCouncilRequest, Council, FormCouncilRequest, ListRegionPairsRequest, RegionStatusRequest,
+};
 
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
@@ -58,6 +60,7 @@ pub(super) async fn complete(
     for region in regions.iter_mut().filter(|region| is_member(&council, region)) {
         wait_for_resolution(installation, region, council.resolution).await?;
         region.update_record(installation, |record| record.joined_council = true)?;
+        wait_for_keys(installation, region).await?;
     }
     Ok(())
 }
@@ -118,6 +121,17 @@ async fn wait_for_resolution(
         })
     };
     let goal = format!("{} to receive resolution {resolution}", region.name);
+    installation.retry(&goal, attempt).await
+}
+
+/// Waits until the region is not fenced. A re-created one is, from its admission until it has its keys.
+async fn wait_for_keys(installation: &Installation, region: &Region) -> Result<(), Failure> {
+    let admin = &region.live()?.admin;
+    let attempt = async || {
+        let reason = admin.call(RegionStatusRequest {}).await?.fenced_reason;
+        ready_if(reason.is_none(), || reason.clone().unwrap_or_default())
+    };
+    let goal = format!("{} to receive its keys", region.name);
     installation.retry(&goal, attempt).await
 }
 
