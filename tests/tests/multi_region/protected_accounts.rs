@@ -3,6 +3,7 @@
 mod dismissal;
 mod disputes;
 mod grants;
+mod successor;
 
 use anyhow::{Context, ensure};
 use aws_credential_types::Credentials;
@@ -35,7 +36,13 @@ struct Sites {
 
 impl Sites {
     async fn start(test: &str) -> anyhow::Result<Self> {
-        let cluster = TestCluster::make(test, &[LOST, SUCCESSOR, WITNESS], 1, |_| ()).await?;
+        let cluster = Self::configure(test, &[LOST, SUCCESSOR, WITNESS]).await?;
+        cluster.bring_up().await?;
+        Self::form_council(cluster).await
+    }
+
+    async fn configure(test: &str, regions: &[&str]) -> anyhow::Result<TestCluster> {
+        let cluster = TestCluster::make(test, regions, 1, |_| ()).await?;
         pair_as_stand_ins(&cluster)?;
         cluster
             .nodes()
@@ -46,7 +53,10 @@ impl Sites {
             &config,
             format!("witness = true\n{}", fs::read_to_string(&config)?),
         )?;
-        cluster.bring_up().await?;
+        Ok(cluster)
+    }
+
+    async fn form_council(cluster: TestCluster) -> anyhow::Result<Self> {
         let caller = signer(cluster.create_administrator_at_home(ACCOUNT).await?);
         let sites = Self { cluster, caller };
         sites.prints(&format!("-c {LOST} council form"), "").await?;

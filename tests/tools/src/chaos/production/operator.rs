@@ -301,6 +301,12 @@ impl Operator {
         .await?;
         let message = until("a call at the partner", SETTLED, || caller.encrypt(key)).await?;
         self.application.messages().push(message);
+
+        let message = until("a new key at the successor", SETTLED, || {
+            caller.encrypt_under_new_key()
+        })
+        .await?;
+        self.application.messages().push(message);
         Ok(())
     }
 
