@@ -249,6 +249,7 @@ def refused_key_is_reported():
         # A refused ciphertext of another key would do as well. It only saves waiting for the hourly check.
         expect(decrypt(old("vault")), DENIED)
         await_warning(f"refuses key {key_id('vault')}")
+        assert "a detail for operators" in run("kmsctl --output json status", None)
         until(
             "the checks",
             lambda: (
