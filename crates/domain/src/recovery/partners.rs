@@ -5,6 +5,7 @@
 //! partners is part of the nodes' configuration, so the replication driver decides whom these rules apply to.
 
 use crate::State;
+use crate::feature_level::RETIREMENT_LEVEL;
 use crate::model::identity::{Block, IdentityId};
 use crate::model::key::KeyName;
 use crate::model::multi_region::SharedDisable;
@@ -16,10 +17,16 @@ use crate::vocabulary::RegionName;
 use std::ops::Bound;
 
 impl State {
-    /// Whether this region blocks the identity, or else the region for which it is standing in.
+    /// Whether this region blocks the identity, or else the region for which it is standing in. The callers of a
+    /// retired region can be at any of its partners, so the blocks of all peers apply to them.
     pub fn is_blocked(&self, id: IdentityId, addressed: Option<&RegionName>) -> bool {
-        self.block(&id).is_some()
-            || addressed.is_some_and(|region| self.derived.peer_blocks.contains_key(&(id, region.clone())))
+        let is_blocked_by =
+            |region: &RegionName| self.derived.peer_blocks.contains_key(&(id, region.clone()));
+        let is_blocked_for = |region: &RegionName| {
+            let is_retired = self.has_level(RETIREMENT_LEVEL) && self.is_retired(region);
+            is_blocked_by(region) || (is_retired && self.peers().any(|peer| is_blocked_by(&peer.name)))
+        };
+        self.block(&id).is_some() || addressed.is_some_and(is_blocked_for)
     }
 
     /// Whether a partner's block for all regions must be added to this region's list. That happens only when its

@@ -4,6 +4,7 @@
 //! never counts as returned. Its callers therefore stay at its partners while it hands everything over, and
 //! its dismissal removes its replicas like those of any lost region.
 
+use super::copies::is_known_to_hold;
 use super::{Gap, LossStatus, State};
 use crate::model::council::{CouncilMember, Motion, Resolution};
 use crate::model::identity::AccountStatus;
@@ -94,15 +95,11 @@ impl State {
         retired.is_some_and(|member| member.incarnation == own.incarnation) && !self.is_council_member()
     }
 
-    /// The last incarnation of `region`, if it was retired while it was a member. Such a site left by plan, so
-    /// its sessions outlast its pairing.
+    /// The incarnation of `region` that was retired while it was a member, unless it has been declared lost again
+    /// or replaced. Such a site left by plan, so its sessions outlast its pairing.
     pub fn retired_member(&self, region: &RegionName) -> Option<&CouncilMember> {
-        let last = self.last_member(region, u64::MAX)?;
-        let numbers = self.loss(region)?.resolutions.iter();
-        numbers
-            .filter_map(|number| self.resolution(*number))
-            .any(|loss| loss.motion.retires(region) && loss.motion.member(region) == Some(last))
-            .then_some(last)
+        let member = self.retirement_of(region)?.motion.member(region)?;
+        (self.is_lost(region) && self.last_member(region, u64::MAX) == Some(member)).then_some(member)
     }
 
     /// Counts the accounts whose home is `region`, except those that are failing over.
@@ -157,6 +154,17 @@ impl State {
         self.gaps_of(key, &[])
             .find(|gap| matches!(gap, Gap::Grants | Gap::ProxyStore))
             .map(Stranded::Use)
+    }
+
+    /// Whether `site` has a copy of the multi-Region key, and the copy here could not replace it. Its state is
+    /// regional, so that site cannot know this.
+    pub fn has_unusable_copy(&self, key: &Key, site: &RegionName) -> bool {
+        let is_shared = key
+            .multi_region
+            .as_deref()
+            .is_some_and(|copy| is_known_to_hold(copy, site));
+        let has_regional_state = key.owner().is_none() && key.kmip.is_none();
+        is_shared && has_regional_state && (key.deletion.is_some() || key.awaits_import())
     }
 
     /// Counts the changes that the remaining sites have yet to receive from this one.

@@ -84,12 +84,17 @@ fn follows(state: &State, mut held: Vec<Epoch>, next: &Epoch, proofs: &[Handover
 
 /// The epochs of the regions that declared this one lost by break-glass, at or after the end of `known`. They
 /// need no yields: by adopting those resolutions, an operator here has accepted that side of the split brain.
+/// The same holds if this region has voted to retire from a council of two, which leaves no elector.
 fn taken_without_majority(state: &State, known: &Epoch) -> Vec<Epoch> {
     let own = state.region().map(|region| &region.name);
     let ended = state.ended_by(known).into_iter();
     let later = ended.flat_map(|first| (first..).map_while(|number| state.resolution(number)));
     let names_own = |resolution: &&Arc<Resolution>| {
-        resolution.motion.is_break_glass() && own.is_some_and(|own| resolution.motion.lost.contains(own))
+        let motion = &resolution.motion;
+        own.is_some_and(|own| {
+            let retires_one_of_two = motion.retires(own) && motion.members.len() == 2;
+            retires_one_of_two || (motion.is_break_glass() && motion.lost.contains(own))
+        })
     };
     let epochs = later.filter(names_own).flat_map(|resolution| {
         let voters = resolution.votes.iter();

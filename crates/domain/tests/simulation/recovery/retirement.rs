@@ -115,8 +115,12 @@ fn running_site_hands_over_its_last_changes_and_stays_lost() {
         );
         world.assert_identities_agree(|region| !region.region().is_witness);
 
+        let create = world.create_key(SITE);
+        assert!(world.regions[SITE].state.check_may_hold(&create).is_err());
+
         dismiss(&mut world);
         assert_site_can_leave(&mut world, &key);
+        assert!(world.regions[SUCCESSOR].state.retired_member(&site).is_some());
         world.assert_logs_replay();
     }
 }
@@ -157,7 +161,8 @@ fn later_failover_ends_a_retirement() {
     promote(&mut world, SITE, [SUCCESSOR, 2]);
     world.heal(NetworkQuality::RELIABLE);
     world.converge();
-    assert!(!world.regions[SUCCESSOR].state.is_lost(&site));
+    let state = &world.regions[SUCCESSOR].state;
+    assert!(!state.is_lost(&site) && state.retired_member(&site).is_none());
 }
 
 #[test]
