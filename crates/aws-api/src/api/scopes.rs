@@ -78,7 +78,8 @@ impl AwsApi {
         let is_paired = self.authenticator.is_paired_with(&region);
 
         let is_known = match protocol {
-            AwsService::Iam => is_global || is_paired,
+            // A retired region is not paired, but its callers remain.
+            AwsService::Iam => is_global || is_paired || self.service.replication.is_partner(&region),
             AwsService::Sts => is_global && !is_paired,
             AwsService::Kms | AwsService::CloudTrail => false,
         };
