@@ -152,7 +152,14 @@ impl AdminCall {
             let view = self.view().await?;
             let inventory = match (self.replication.inventory_of(&view.state, region).await, remedy) {
                 (Ok(inventory), _) => inventory,
-                (Err(_), None) => return Ok(()),
+                (Err(_), None) if !self.is_reachable(region) => return Ok(()),
+                (Err(error), None) => {
+                    return Err(KmsError::DependencyTimeout(format!(
+                        "cannot tell whether {region} has delivered its changes ({error}): try again, or stop its \
+                         nodes to give them up"
+                    ))
+                    .into());
+                }
                 (Err(error), Some(remedy)) => {
                     return Err(invalid(format!(
                         "cannot list the keys that exist only in {region} ({error}): bring it back, or {remedy}"

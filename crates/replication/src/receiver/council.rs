@@ -18,7 +18,7 @@ use tonic::Status;
 use super::{Admitted, Receiver};
 use crate::key_name::{decode_key_name, encode_key_name};
 use crate::key_ring::KeyRing;
-use crate::recovery::inventory::own_inventory;
+use crate::recovery::inventory::scan;
 
 /// Maximum resolutions per response. The largest resolution, with 33 members, is under 8 KiB.
 const RESOLUTIONS_MAX: usize = 100;
@@ -53,15 +53,18 @@ impl Receiver {
                 }
                 return survey_copies(&state, &survey);
             }
-            Some(Question::Inventory(keys_max)) => {
+            Some(Question::Inventory(site)) => {
                 if !state.is_member(&peer.name) {
                     return Err(Status::permission_denied(
                         "only council members may list a site's keys",
                     ));
                 }
 
-                let scan = tokio::task::spawn_blocking(move || own_inventory(&state, &peer.name, keys_max));
-                let inventory = scan.await.map_err(|error| Status::internal(error.to_string()))?;
+                let site = site.parse::<RegionName>();
+                let site = site.map_err(|error| Status::invalid_argument(error.to_string()))?;
+                let inventory = scan(state, site, peer.name.clone())
+                    .await
+                    .map_err(Status::internal)?;
                 return Ok(pb::CouncilResponse {
                     inventory: Some(inventory),
                     ..Default::default()

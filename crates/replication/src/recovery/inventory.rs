@@ -1,4 +1,6 @@
-//! Asks a site what would be lost if it left the installation now.
+//! Asks the sites what would be lost if one of them left the installation now.
+
+use std::sync::Arc;
 
 use kms_domain::State;
 use kms_domain::model::key::KeyName;
@@ -12,7 +14,7 @@ use crate::driver::council::{CouncilError, call, pinned_member};
 use crate::key_name::{decode_key_name, encode_key_name};
 
 /// The most keys that an inventory lists individually.
-const LISTED_KEYS_MAX: u32 = 100;
+const LISTED_KEYS_MAX: usize = 100;
 
 /// What exists only in another site.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,21 +32,34 @@ pub struct SiteInventory {
 }
 
 impl Handle {
-    /// Fetches the inventory of a paired region.
+    /// Fetches the inventory of a paired region, and adds the keys whose remaining copies are unusable.
     ///
     /// # Errors
-    /// [`CouncilError::Refused`] if the region does not respond, or runs a release before 0.6.0.
+    /// [`CouncilError::Refused`] if a site that is not lost does not respond, or runs a release before 0.6.0.
     pub async fn inventory_of(
         &self,
-        state: &State,
+        state: &Arc<State>,
         site: &RegionName,
     ) -> Result<SiteInventory, CouncilError> {
-        let member = pinned_member(state, site).map_err(CouncilError::Refused)?;
-        let response = call(&self.shared, state, &member, Question::Inventory(LISTED_KEYS_MAX)).await;
-        let response = response.map_err(|error| CouncilError::Refused(error.to_string()))?;
-        let Some(inventory) = response.inventory else {
-            return Err(CouncilError::Refused("its response has no inventory".into()));
-        };
+        let mut inventory = self.request_inventory(state, site, site).await?;
+
+        let mut parts = vec![
+            scan(Arc::clone(state), site.clone(), site.clone())
+                .await
+                .map_err(CouncilError::Refused)?,
+        ];
+        let others: Vec<RegionName> = state.sites().map(|peer| peer.name.clone()).collect();
+        for other in &others {
+            if other != site && state.is_member(other) && !state.is_lost(other) {
+                parts.push(self.request_inventory(state, other, site).await?);
+            }
+        }
+        for part in parts {
+            inventory.stranded_keys.extend(part.stranded_keys);
+            inventory.stranded_key_count = inventory
+                .stranded_key_count
+                .saturating_add(part.stranded_key_count);
+        }
 
         // A site reports its last changes only once it knows of the failover, and some of them only in its
         // receipts for this region's records.
@@ -58,7 +73,7 @@ impl Handle {
             + u64::from(lacks_resolution)
             + u64::from(has_uncopied_blocks);
 
-        let listed = inventory.stranded_keys.into_iter().take(LISTED_KEYS_MAX as usize);
+        let listed = inventory.stranded_keys.into_iter().take(LISTED_KEYS_MAX);
         Ok(SiteInventory {
             stranded_keys: listed
                 .filter_map(|stranded| Some((decode_key_name(stranded.key.as_ref())?, stranded.reason)))
@@ -69,10 +84,44 @@ impl Handle {
             shared_keys: inventory.shared_keys,
         })
     }
+
+    async fn request_inventory(
+        &self,
+        state: &State,
+        responder: &RegionName,
+        site: &RegionName,
+    ) -> Result<pb::SiteInventory, CouncilError> {
+        let failed = |problem: String| CouncilError::Refused(format!("{responder}: {problem}"));
+        let member = pinned_member(state, responder).map_err(failed)?;
+
+        let response = call(
+            &self.shared,
+            state,
+            &member,
+            Question::Inventory(site.to_string()),
+        )
+        .await;
+        let response = response.map_err(|error| failed(error.to_string()))?;
+        response
+            .inventory
+            .ok_or_else(|| failed("its response has no inventory".to_owned()))
+    }
 }
 
-/// Builds this site's inventory for the region `caller`. Scans all keys.
-pub(crate) fn own_inventory(state: &State, caller: &RegionName, keys_max: u32) -> pb::SiteInventory {
+/// Builds this region's part of the inventory of `site`, for the region `caller`. Scans all keys.
+pub(crate) async fn scan(
+    state: Arc<State>,
+    site: RegionName,
+    caller: RegionName,
+) -> Result<pb::SiteInventory, String> {
+    let scanned = tokio::task::spawn_blocking(move || match state.region() {
+        Some(own) if own.name != site => unusable_copies(&state, &own.name, &site),
+        _ => own_inventory(&state, &caller),
+    });
+    scanned.await.map_err(|error| error.to_string())
+}
+
+fn own_inventory(state: &State, caller: &RegionName) -> pb::SiteInventory {
     let undelivered = state.undelivered_changes()
         + state.orphans_to_claim().count()
         + state.pending_disables(caller, None).count();
@@ -85,13 +134,7 @@ pub(crate) fn own_inventory(state: &State, caller: &RegionName, keys_max: u32) -
 
     for key in state.keys() {
         if let Some(stranded) = state.stranded(key) {
-            inventory.stranded_key_count += 1;
-            if inventory.stranded_key_count <= u64::from(keys_max.min(LISTED_KEYS_MAX)) {
-                inventory.stranded_keys.push(StrandedKey {
-                    key: Some(encode_key_name(&key.name)),
-                    reason: stranded.as_str().to_owned(),
-                });
-            }
+            add_stranded_key(&mut inventory, &key.name, stranded.as_str());
         } else if key.owner().is_none() {
             inventory.shared_keys += 1;
         } else if !state.is_partner_copy(key) {
@@ -99,4 +142,23 @@ pub(crate) fn own_inventory(state: &State, caller: &RegionName, keys_max: u32) -
         }
     }
     inventory
+}
+
+fn unusable_copies(state: &State, own: &RegionName, site: &RegionName) -> pb::SiteInventory {
+    let reason = format!("pending deletion or import in {own}");
+    let mut inventory = pb::SiteInventory::default();
+    for key in state.keys().filter(|key| state.has_unusable_copy(key, site)) {
+        add_stranded_key(&mut inventory, &key.name, &reason);
+    }
+    inventory
+}
+
+fn add_stranded_key(inventory: &mut pb::SiteInventory, key: &KeyName, reason: &str) {
+    inventory.stranded_key_count += 1;
+    if inventory.stranded_keys.len() < LISTED_KEYS_MAX {
+        inventory.stranded_keys.push(StrandedKey {
+            key: Some(encode_key_name(key)),
+            reason: reason.to_owned(),
+        });
+    }
 }

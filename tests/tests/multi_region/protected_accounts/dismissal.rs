@@ -1,6 +1,6 @@
 //! Dismissing a site that still runs.
 
-use super::{LOST, OWNER, STAND_IN, SUCCESSOR, Sites, WITNESS, encrypt};
+use super::{LOST, OWNER, PARTNER, STAND_IN, SUCCESSOR, Sites, WITNESS, encrypt};
 use kms_harness::calls::reported;
 use serde_json::json;
 
@@ -43,6 +43,18 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
         .prints(&format!("-c {SUCCESSOR} accounts list"), SUCCESSOR)
         .await?;
     assert_refused(&sites, &dismiss(SUCCESSOR), "1 key would be lost");
+
+    // A copy that lacks its material does not replace the site's.
+    let shared = json!({"Origin": "EXTERNAL", "MultiRegion": true});
+    let shared = sites.create_key(PARTNER, "alias/shared", shared).await?;
+    sites
+        .call(
+            PARTNER,
+            "ReplicateKey",
+            json!({"KeyId": shared, "ReplicaRegion": LOST}),
+        )
+        .await?;
+    assert_refused(&sites, &dismiss(SUCCESSOR), "2 keys would be lost");
 
     sites
         .prints(&format!("{} --accept-loss", dismiss(SUCCESSOR)), "")
