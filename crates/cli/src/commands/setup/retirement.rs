@@ -33,7 +33,7 @@ const BALANCER_DELAY: Duration = Duration::from_secs(5);
 /// The arguments of `kmsctl setup apply` that retire sites.
 #[derive(Args, Debug)]
 pub(super) struct Retirement {
-    /// Fail over from this site, which has left PLAN, and remove it permanently; repeat for each site
+    /// Fail over from this site, which has left PLAN, and remove it permanently; repeat it for witnesses
     #[arg(long, value_name = "REGION", conflicts_with = "dry_run")]
     retire: Vec<String>,
     /// Retire the sites although keys exist only there, or although they cannot list their keys
@@ -75,6 +75,13 @@ impl Retirement {
                     "cannot retire {name}: no region of the topology is paired with it"
                 )));
             }
+        }
+
+        // Each site would count on the other's copies.
+        if sites.iter().filter(|site| !site.is_witness()).count() > 1 {
+            return Err(Failure::Usage(
+                "retire one site in each run, apart from witnesses".to_owned(),
+            ));
         }
 
         // Nothing changes until every site can be retired.
@@ -195,7 +202,7 @@ impl<'a> Site<'a> {
     /// Describes each kind of loss that the operator would have to accept.
     fn losses(&self) -> Vec<String> {
         let Self { name, found, .. } = self;
-        if self.has_left_council() {
+        if found.former_member && found.lost {
             return Vec::new();
         }
 
