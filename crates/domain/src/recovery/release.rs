@@ -21,7 +21,7 @@ pub(crate) fn accept_release(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let epoch = &notice.stamp.epoch;
-    let follows_sender = |copy: &MultiRegion| copy.epoch.region == *from || state.is_orphan(copy);
+    let follows_sender = |copy: &MultiRegion| copy.epoch.region == *from;
     let is_from_successor = state.has_dismissed_owner(held)
         && held.is_replica()
         && held.multi_region.as_deref().is_some_and(follows_sender);

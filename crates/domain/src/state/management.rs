@@ -48,6 +48,15 @@ impl State {
         is_protected && self.is_successor_of(region)
     }
 
+    /// Whether `region` was declared lost by break-glass. It may have succeeded other regions under resolutions that
+    /// were discarded when it gave way.
+    pub(crate) fn has_lost_split_brain(&self, region: &RegionName) -> bool {
+        let losses = self.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
+        losses
+            .filter_map(|number| self.resolution(*number))
+            .any(|resolution| resolution.motion.is_break_glass())
+    }
+
     /// The owner of a partner's copy, if the feature level lets this site manage such keys.
     pub(crate) fn other_owner<'a>(&self, key: &'a Key) -> Option<&'a RegionName> {
         if self.is_partner_copy(key) && self.has_level(MANAGEMENT_LEVEL) {

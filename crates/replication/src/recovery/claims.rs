@@ -170,12 +170,16 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         }
 
         let state = shared.region.state();
-        if state.generation() == 0 || !shared.region.leads() {
+        let leads = shared.region.leads();
+        // A re-created site is fenced even if no region was ever lost.
+        if leads {
+            lift_fence(&shared, &state).await;
+        }
+        if state.generation() == 0 || !leads {
             failover.waiting = None;
             continue;
         }
 
-        lift_fence(&shared, &state).await;
         record_returns(&shared, &state).await;
 
         let interval = failover.scan_interval(&state);

@@ -42,8 +42,22 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
             is_up_to_date(&response) && response.pending_records == Some(0) && !response.has_former_blocks
         })
     };
+
+    // A re-created site has just adopted all earlier losses, but has not recorded the returns that followed them.
+    let may_have_returned = |region: &RegionName| {
+        let was_lost_last = state
+            .newest_loss()
+            .is_some_and(|loss| loss.motion.leaves_out(region));
+        let responds = shared
+            .heartbeats
+            .of(region)
+            .is_some_and(|last| last.problem.is_none());
+        state.is_awaiting_its_keys() && state.is_member(region) && (responds || !was_lost_last)
+    };
+    let is_awaited = |region: &RegionName| !state.is_lost(region) || may_have_returned(region);
+
     let peers = state.peers().map(|peer| &peer.name);
-    let others = peers.filter(|region| !state.is_lost(region) && !has_sent_all(region));
+    let others = peers.filter(|region| is_awaited(region) && !has_sent_all(region));
     others.cloned().collect()
 }
 

@@ -3,6 +3,7 @@
 use super::follow::follow;
 use super::incoming::{RecordView, refused};
 use super::materials::{ShippedMaterials, add_materials, await_material, missing_material, reset_holders};
+use super::protection::restart_waiting_period;
 use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::shared_change::shared_change;
 use crate::fault_injection::{Fault, is_injected};
@@ -150,6 +151,7 @@ pub(crate) fn respond_to_handover(
     }
 
     become_primary(&mut key, view, region, epoch);
+    restart_waiting_period(state, &mut key);
     count_authz_change(held, &mut key);
     reset_holders(state, changes, &key, &BTreeSet::from([view.from.clone()]));
     shared_change(state, changes, key);

@@ -50,21 +50,26 @@ pub(crate) fn convert_as_restored(state: &State, region: &Region, held: &Key, ch
     changes.put(Row::Key(Arc::new(key)));
 }
 
-/// The link of a copy that a record creates. A key that its owner had deleted returns disabled.
+/// The link of a copy that a record creates. A key that this site had deleted as its primary returns disabled.
 pub(super) fn new_link(
     state: &State,
     name: &KeyName,
     owner: &RegionName,
     record: &SharedRecord,
 ) -> Box<Link> {
-    let was_deleted = state.region().is_some_and(|own| own.name == *owner)
-        && state.tombstone(name).is_some_and(|ended| {
-            ended.stamp.epoch.region == *owner && !has_returned_since(state, ended, record)
-        });
+    let own = state.region().map(|own| &own.name);
+    let may_have_deleted = own == Some(owner) || state.has_level(MANAGEMENT_LEVEL);
+    let deletion = state.tombstone(name).filter(|ended| {
+        may_have_deleted
+            && Some(&ended.stamp.epoch.region) == own
+            && !has_returned_since(state, ended, record)
+    });
+    let disable = deletion.map(|ended| new_disable(&ended.stamp.epoch.region, &[], state.log_time()));
+
     Box::new(Link {
         in_force: true,
         owner: Some(owner.clone()),
-        disables: Vec::from_iter(was_deleted.then(|| new_disable(owner, &[], state.log_time()))),
+        disables: Vec::from_iter(disable),
         ..Link::default()
     })
 }
@@ -135,7 +140,7 @@ pub(super) fn follow_settings(
 ///
 /// A partner may have missed a cancellation, so the owner takes over only a deletion that a successor has scheduled, and
 /// only once. Scheduling also disables the key, and the time of that disable determines the deletion's date. The owner
-/// thus recognizes such a deletion by a disable that it has not seen yet. The full waiting period then starts.
+/// thus recognizes such a deletion by a disable that it has not seen yet.
 fn followed_deletion(
     state: &State,
     key: &Key,
@@ -161,6 +166,20 @@ fn followed_deletion(
         Some(Deletion::after_days(days, state.log_time()))
     } else {
         key.deletion
+    }
+}
+
+/// Restarts the waiting period of a key that returns to its owner, whose own deadline may belong to a deletion that the
+/// successor has cancelled.
+pub(super) fn restart_waiting_period(state: &State, key: &mut Key) {
+    if key.owner().is_some()
+        && state.has_level(MANAGEMENT_LEVEL)
+        && let Some(deletion) = key.deletion
+    {
+        key.deletion = Some(Deletion::after_days(
+            deletion.pending_window_days,
+            state.log_time(),
+        ));
     }
 }
 

@@ -254,16 +254,7 @@ fn may_act_for(state: &State, view: &RecordView<'_>, owner: &RegionName) -> bool
         return true;
     }
 
-    // Settling a split brain discards the resolution under which the losing side created keys for the other.
-    let losses = state
-        .loss(view.from)
-        .into_iter()
-        .flat_map(|loss| &loss.resolutions);
-    let lost_split_brain = losses
-        .filter_map(|number| state.resolution(*number))
-        .any(|resolution| resolution.motion.is_break_glass());
-
-    state.has_level(MANAGEMENT_LEVEL) && (was_lost || lost_split_brain)
+    state.has_level(MANAGEMENT_LEVEL) && (was_lost || state.has_lost_split_brain(view.from))
 }
 
 /// The rule that rejects a record because of the council's resolutions, if any.

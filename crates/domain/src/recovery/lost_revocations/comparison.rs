@@ -138,8 +138,8 @@ impl Comparison<'_> {
             return;
         }
         // The owner of a protected key may only have released this copy. Disabling it would disable all
-        // copies.
-        if is_deleted && self.restored.is_partner_copy(key) {
+        // copies. A successor's own deletion does count.
+        if is_deleted && self.restored.is_partner_copy(key) && key.is_replica() {
             return;
         }
 

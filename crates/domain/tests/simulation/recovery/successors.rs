@@ -43,7 +43,7 @@ fn pass_days(world: &mut World, days: u64) {
 /// Has the other regions dismiss the lost owner.
 fn dismiss_owner(world: &mut World) {
     let name = world.regions[OWNER].name.clone();
-    world.resolve(&[1, 2], Vec::new());
+    world.resolve(&Vec::from_iter(1..world.regions.len()), Vec::new());
     let members = &mut world.resolutions.last_mut().unwrap().motion.members;
     members.retain(|member| member.region != name);
     run_rounds(world);
@@ -213,6 +213,41 @@ fn key_that_a_cut_off_owner_erased_returns_with_all_materials() {
     fail_back(&mut world);
     assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
     assert_eq!(world.regions[OWNER].state.materials_of(key, 0).count(), 3);
+}
+
+#[test]
+fn key_that_a_cut_off_successor_erased_returns_disabled() {
+    let mut world = installation(1, 4, Some(3));
+    for here in 0..3 {
+        world.protect(here, true).unwrap();
+    }
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    world.converge();
+
+    let names = Vec::from_iter(world.regions.iter().map(|region| region.name.clone()));
+    let order = |order: &[usize]| Vec::from_iter(order.iter().map(|here| names[*here].clone()));
+    world.regions[OWNER].cut_off = true;
+    *world.resolve(&[1, 2, 3], order(&[OWNER])) = order(&[1, 2, 3, 0]);
+    run_rounds(&mut world);
+    dismiss_owner(&mut world);
+
+    world.regions[SUCCESSOR].cut_off = true;
+    *world.resolve(&[2, 3], order(&[SUCCESSOR])) = order(&[2, 3, 1]);
+    delete(&mut world, SUCCESSOR, &key);
+    pass_a_month(&mut world);
+    assert!(world.regions[SUCCESSOR].state.key(&key).is_none());
+
+    world.regions[SUCCESSOR].cut_off = false;
+    pass_days(&mut world, 1);
+    for here in [1, 2] {
+        let state = world.regions[here].state.key(&key).map(|key| key.state());
+        assert_eq!(
+            state,
+            Some(KeyState::Disabled),
+            "{}",
+            world.describe_pending_work()
+        );
+    }
 }
 
 #[test]
