@@ -219,6 +219,18 @@ pub const fn depends_on_region(error: &OperationError) -> bool {
 }
 
 impl Service {
+    /// Checks that a listing is not for a region that a third site manages. This must precede reading the marker, which only
+    /// that site can do.
+    ///
+    /// # Errors
+    /// As [`Authorizer::managed_region`](crate::authorization::Authorizer::managed_region).
+    pub fn check_lists_here(&self, call: &Call) -> Result<(), KmsError> {
+        match &call.context.addressed_region {
+            Some(addressed) => check_manager(&self.node.view().state, call, addressed),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the error to send once the real one has been audited. A stand-in cannot know how the
     /// `addressed` region would have responded, and an application might discard data whose key is "not found".
     pub fn error_for_caller(&self, addressed: Option<&RegionName>, error: OperationError) -> OperationError {

@@ -17,6 +17,10 @@ pub(crate) async fn list_aliases(
     call: &Call,
     request: v1::ListAliasesRequest,
 ) -> Result<v1::ListAliasesResponse, OperationError> {
+    if request.key_id.is_none() {
+        service.check_lists_here(call)?;
+    }
+
     let account = call.account();
     let listing = Listing::new("ListAliases", account, request.limit, 50, 1_000)?;
     let after: Option<AliasName> = service.position(&listing, request.marker.as_deref())?;

@@ -41,6 +41,7 @@ pub(crate) async fn list_keys(
         return Box::pin(search::search_keys(service, call, request, own_keys)).await;
     }
 
+    service.check_lists_here(call)?;
     let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
     let after: Option<KeyId> = service.position(&listing, request.marker.as_deref())?;
     service
