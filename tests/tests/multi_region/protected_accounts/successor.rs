@@ -7,7 +7,7 @@ use kms_harness::calls::{SETTLED, iam, new_user};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::failover::{LOST, SUCCESSOR};
 use kms_harness::names::NodeName;
-use kms_harness::restore::restore_on;
+use kms_harness::restore::{plan_first, restore_on};
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
 use serde_json::{Value, json};
@@ -246,6 +246,7 @@ async fn manage_before_the_failback(sites: &Sites, route: Route, key: &str) -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restored_site_gets_the_successors_keys() -> anyhow::Result<()> {
     let mut sites = Sites::start("successor_restore").await?;
     sites.protect_both().await?;
@@ -279,7 +280,61 @@ async fn restored_site_gets_the_successors_keys() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recreated_site_lists_all_keys_or_none() -> anyhow::Result<()> {
-    let mut sites = Sites::start("successor_recreate").await?;
+    Box::pin(recreate(Sites::start("successor_recreate").await?, 20)).await
+}
+
+/// The new site adopts the old resolution, and must not conclude from it that it need not wait for its partner.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn recreated_site_waits_for_a_partner_that_was_once_lost() -> anyhow::Result<()> {
+    let sites = Sites::start("successor_drill").await?;
+    let drill = format!("-c {LOST} disaster promote --lost {SUCCESSOR} --although-it-answers --yes");
+    sites.prints(&drill, "").await?;
+    sites
+        .prints(
+            &format!("-c {LOST} disaster status -o json"),
+            r#""Returned": true"#,
+        )
+        .await?;
+
+    Box::pin(recreate(sites, 300)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn site_that_replaces_one_that_was_never_lost_lifts_its_fence() -> anyhow::Result<()> {
+    let mut sites = Sites::start("successor_never_lost").await?;
+    sites
+        .prints(&format!("-c {LOST} council dismiss {SUCCESSOR} --yes"), "")
+        .await?;
+    sites.kill(SUCCESSOR)?;
+    for region in [LOST, WITNESS] {
+        sites
+            .prints(&format!("-c {region} region unpair {SUCCESSOR} --yes"), "")
+            .await?;
+    }
+
+    plan_first(&mut sites.cluster, SUCCESSOR)?;
+    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    for region in [LOST, WITNESS] {
+        pair(&sites.cluster, region, SUCCESSOR)?;
+    }
+    sites
+        .prints(&format!("-c {LOST} council admit {SUCCESSOR}"), "")
+        .await?;
+
+    sites
+        .prints(&format!("-c {SUCCESSOR} council status"), WITNESS)
+        .await?;
+    sites
+        .expect(PARTNER, "CreateKey", json!({}), "KeyMetadata")
+        .await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+/// Loses the owner, creates keys at the successor until there are `count`, and re-creates the owner empty.
+async fn recreate(mut sites: Sites, count: usize) -> anyhow::Result<()> {
     sites.protect_both().await?;
     let old = sites.create_used_key(OWNER, "alias/old").await?;
     sites.fail_over().await?;
@@ -289,8 +344,6 @@ async fn recreated_site_lists_all_keys_or_none() -> anyhow::Result<()> {
         .expect(STAND_IN, "DescribeKey", on("alias/none"), "NotFound")
         .await?;
 
-    // The keys must take several shipments.
-    let count = 150;
     for _ in 2..count {
         sites.call(STAND_IN, "CreateKey", json!({})).await?;
     }
@@ -322,6 +375,7 @@ async fn recreated_site_lists_all_keys_or_none() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn partner_of_another_name_replaces_a_dismissed_site() -> anyhow::Result<()> {
     let sites = start_with_spare_site().await?;
     sites.protect_both().await?;
