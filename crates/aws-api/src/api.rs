@@ -12,7 +12,7 @@ pub use balancing::Balancing;
 
 use crate::authenticate::{Authenticated, Authenticator, UnverifiedKey};
 use crate::failed_tokens::FailedTokens;
-use crate::forwarding::RegionForwarder;
+use crate::forwarding::{Origin, RegionForwarder};
 use crate::kms::PendingResponse;
 use crate::refusal::Refusal;
 use crate::sigv4::{
@@ -27,14 +27,13 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body::Body;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use kms_authz::Context;
+use kms_authz::{Action, Context};
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_iam::web_identity::WebIdentities;
 use kms_service::call::CALL_DURATION_MAX;
 use kms_service::stand_in::Routing;
 use kms_service::{Call, CallAction, RequestId, Service, TimedView};
 use kms_transport::http::{BodyError, BodyLimits, HandledRequest, ReadBody, RequestHandler};
-use routing::Router;
 use scopes::OtherScope;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -79,14 +78,17 @@ struct Arrival<'a> {
     is_secure: bool,
     /// `None` if the request has been forwarded already, or this node forwards nothing.
     forwarder: Option<&'a RegionForwarder>,
+    /// The region that has forwarded the request, if any.
+    forwarded_by: Option<&'a RegionName>,
     /// When the request arrived, if it came through a load balancer.
     balanced_at: Option<Instant>,
 }
 
 /// How a forwarded request reached the region that forwarded it.
 #[derive(Clone, Copy)]
-pub(crate) struct ForwardedOrigin {
+pub(crate) struct ForwardedOrigin<'a> {
     pub(crate) is_secure: Option<bool>,
+    pub(crate) sender: Option<&'a RegionName>,
 }
 
 impl AwsApi {
@@ -121,7 +123,7 @@ impl AwsApi {
         &self,
         request: Request<B>,
         from: SocketAddr,
-        forwarded: Option<ForwardedOrigin>,
+        forwarded: Option<ForwardedOrigin<'_>>,
     ) -> HandledRequest
     where
         B: Body<Data = Bytes>,
@@ -175,7 +177,7 @@ impl AwsApi {
         request_id: &'a str,
         parts: &Parts,
         from: SocketAddr,
-        forwarded: Option<ForwardedOrigin>,
+        forwarded: Option<ForwardedOrigin<'a>>,
     ) -> Arrival<'a> {
         let is_direct = forwarded.is_none();
         let is_secure = forwarded
@@ -187,6 +189,7 @@ impl AwsApi {
             from,
             is_secure,
             forwarder: if is_direct { self.forwarder.as_ref() } else { None },
+            forwarded_by: forwarded.and_then(|origin| origin.sender),
             balanced_at: (self.balancing.has_balancer && is_direct).then(Instant::now),
         }
     }
@@ -264,14 +267,7 @@ impl AwsApi {
         let may_run_elsewhere =
             addressed.is_some() || (protocol == AwsService::Kms && self.may_go_to_primary(&signed));
         if may_run_elsewhere {
-            let router = Router {
-                api: self,
-                forwarder: arrival.forwarder,
-                addressed,
-                signed,
-                origin: (arrival.from, arrival.is_secure),
-            };
-            return Box::pin(router.run(&auth, incoming)).await;
+            return Box::pin(self.route(arrival, addressed, &auth, incoming, signed)).await;
         }
 
         self.service.record_use_by(&incoming.context, protocol.as_str());
@@ -349,10 +345,30 @@ impl AwsApi {
             request_id: arrival.request_id,
             deadline,
             routing: None,
+            forwarded_by: arrival.forwarded_by,
             read_at: timed_view.as_ref().map(|view| view.read_at),
             timed_view,
         };
         (incoming, signed)
+    }
+
+    /// Describes a request that this region may forward.
+    fn origin<'a>(
+        &'a self,
+        arrival: &Arrival<'a>,
+        context: &Context,
+        action: Action,
+        is_change: bool,
+    ) -> Origin<'a> {
+        Origin {
+            audit: &self.service.audit,
+            from: arrival.from,
+            context: context.clone(),
+            action,
+            is_change,
+            request_id: arrival.request_id,
+            forwarded_by: arrival.forwarded_by,
+        }
     }
 
     /// Decodes a KMS request and returns the future that runs it.
@@ -407,6 +423,7 @@ pub(crate) struct AuthenticatedRequest<'a> {
     read_at: Option<Instant>,
     /// See [`Call::routing`].
     routing: Option<Arc<Routing>>,
+    forwarded_by: Option<&'a RegionName>,
 }
 
 impl AuthenticatedRequest<'_> {
@@ -414,6 +431,7 @@ impl AuthenticatedRequest<'_> {
         let mut call = Call::new(action, self.context, request_id, self.deadline);
         call.timed_view = self.timed_view;
         call.routing = self.routing;
+        call.forwarded_by = self.forwarded_by.cloned();
         call.read_at = self.read_at;
         call.response_id = Some(self.request_id.to_owned());
         call

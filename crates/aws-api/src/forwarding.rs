@@ -2,7 +2,12 @@
 //!
 //! Tools with one endpoint for all regions send such requests, as do clients that manage a replica key
 //! through the primary's endpoint. A request is forwarded only for one hop, and plaintexts only between stand-in
-//! partners that both allow it. The target region verifies the signature again and runs the operation.
+//! partners that both allow it. The target region verifies the signature again and runs the operation. Both regions
+//! record the request in their audit trails.
+
+mod origin;
+
+pub(crate) use origin::Origin;
 
 use crate::api::{AwsApi, CAUSE, ForwardedOrigin};
 use crate::authenticate::Authenticator;
@@ -15,7 +20,7 @@ use http_body_util::{BodyExt, Full};
 use kms_domain::Operation;
 use kms_domain::vocabulary::RegionName;
 use kms_platform::errors::OperationError;
-use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse, HttpHeader};
+use kms_proto::internal::replication::v1::{HandOnRequest, HandOnResponse, HttpHeader, IdentityRevision};
 use kms_replication::ForwardedRequestHandler;
 use kms_service::call::REQUEST_ID_HEADER;
 use kms_service::stand_in::BLOCK_ADVICE;
@@ -114,23 +119,40 @@ impl RegionForwarder {
         &self,
         to: &PeerRegion,
         signed: &Signed<'_>,
-        origin: (SocketAddr, bool),
+        origin: &Origin<'_>,
         is_change: bool,
     ) -> Result<Response<Full<Bytes>>, OperationError> {
-        self.send(to, to.permit()?, signed, origin, is_change)
+        self.send_and_record(to, to.permit()?, signed, origin, is_change)
             .await
             .map(response_of)
     }
 
     /// Like [`RegionForwarder::forward`], for a request that is safe to repeat. Returns `None` unless the peer has served
-    /// or rejected it within `wait_max`.
+    /// or rejected it within `wait_max`. This region then runs the request and records only that.
     pub(crate) async fn try_forward(
         &self,
         to: &PeerRegion,
         signed: &Signed<'_>,
-        origin: (SocketAddr, bool),
+        origin: &Origin<'_>,
         wait_max: Duration,
-    ) -> Option<Response<Full<Bytes>>> {
+    ) -> Option<Result<Response<Full<Bytes>>, OperationError>> {
+        let forwarding = origin.begin(to.authenticator.region()).ok()?;
+        let Some(reply) = self.try_send(to, signed, origin, wait_max).await else {
+            forwarding.abandon();
+            return None;
+        };
+
+        let recorded = forwarding.end(Ok(&reply)).await;
+        Some(recorded.map(|()| response_of(reply)))
+    }
+
+    async fn try_send(
+        &self,
+        to: &PeerRegion,
+        signed: &Signed<'_>,
+        origin: &Origin<'_>,
+        wait_max: Duration,
+    ) -> Option<Reply> {
         let permits = if has_plaintext(&signed.parts.headers) {
             &to.plaintext_permits
         } else {
@@ -150,7 +172,7 @@ impl RegionForwarder {
             );
             return None;
         }
-        Some(response_of(reply)).filter(|response| !response.status().is_server_error())
+        (!reply.status.is_server_error()).then_some(reply)
     }
 
     /// Sends a verified IAM change to its account's home, and returns the response once the change is visible
@@ -160,11 +182,13 @@ impl RegionForwarder {
         own: &Authenticator,
         home: RegionName,
         signed: &Signed<'_>,
-        origin: (SocketAddr, bool),
+        origin: &Origin<'_>,
         deadline: Instant,
     ) -> Result<Response<Full<Bytes>>, Refusal> {
         let home = self.peer(own, home);
-        let reply = self.send(&home, home.permit()?, signed, origin, true).await;
+        let reply = self
+            .send_and_record(&home, home.permit()?, signed, origin, true)
+            .await;
         let reply = reply.map_err(|error| {
             OperationError::Timeout(format!(
                 "{error}. To revoke access during an outage, {BLOCK_ADVICE}"
@@ -174,14 +198,28 @@ impl RegionForwarder {
         Ok(response_of(reply))
     }
 
+    async fn send_and_record(
+        &self,
+        to: &PeerRegion,
+        permit: SemaphorePermit<'_>,
+        signed: &Signed<'_>,
+        origin: &Origin<'_>,
+        is_change: bool,
+    ) -> Result<Reply, OperationError> {
+        let forwarding = origin.begin(to.authenticator.region())?;
+        let reply = self.send(to, permit, signed, origin, is_change).await;
+        forwarding.end(reply.as_ref()).await?;
+        reply
+    }
+
     async fn send(
         &self,
         to: &PeerRegion,
         _permit: SemaphorePermit<'_>,
         signed: &Signed<'_>,
-        (from, is_secure): (SocketAddr, bool),
+        origin: &Origin<'_>,
         is_change: bool,
-    ) -> Result<HandOnResponse, OperationError> {
+    ) -> Result<Reply, OperationError> {
         let region = to.authenticator.region();
         let headers = signed.parts.headers.iter().map(|(name, value)| HttpHeader {
             name: name.to_string(),
@@ -190,8 +228,8 @@ impl RegionForwarder {
         let request = HandOnRequest {
             headers: headers.collect(),
             body: signed.body.to_vec(),
-            source: from.to_string(),
-            secure: Some(is_secure),
+            source: origin.from.to_string(),
+            secure: Some(origin.context.is_secure),
             query: signed.parts.uri.query().map(str::to_owned),
             is_get: signed.parts.method == Method::GET,
             has_plaintext: has_plaintext(&signed.parts.headers),
@@ -200,7 +238,7 @@ impl RegionForwarder {
         // A change with a request id is applied once, however often it is sent.
         let repeatable = signed.parts.headers.contains_key(REQUEST_ID_HEADER) || !is_change;
         let reply = self.replication.forward(region, request, repeatable).await;
-        reply.map_err(|error| {
+        reply.map(Reply::from).map_err(|error| {
             OperationError::Timeout(format!(
                 "the request was forwarded to {region}, which did not respond: {error}"
             ))
@@ -208,15 +246,37 @@ impl RegionForwarder {
     }
 }
 
-fn response_of(reply: HandOnResponse) -> Response<Full<Bytes>> {
-    // The body may contain a plaintext, or the secret of a new access key.
-    let mut response = Response::new(Full::new(Bytes::from_owner(Zeroizing::new(reply.body))));
-    let status = u16::try_from(reply.status).ok();
-    let status = status.and_then(|status| StatusCode::from_u16(status).ok());
-    *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut headers = reply.headers;
-    headers.retain(|header| HEADERS_PASSED.contains(&header.name.as_str()));
-    *response.headers_mut() = header_map(headers);
+/// A peer region's response.
+struct Reply {
+    status: StatusCode,
+    /// Only those that are passed on to the client.
+    headers: HeaderMap,
+    /// It may contain a plaintext, or the secret of a new access key, and is erased when it is dropped.
+    body: Bytes,
+    /// After an IAM change, the identities that have yet to reach this region.
+    pending_identities: Vec<IdentityRevision>,
+}
+
+impl From<HandOnResponse> for Reply {
+    fn from(response: HandOnResponse) -> Self {
+        let status = u16::try_from(response.status).ok();
+        let status = status.and_then(|status| StatusCode::from_u16(status).ok());
+        let mut headers = response.headers;
+        headers.retain(|header| HEADERS_PASSED.contains(&header.name.as_str()));
+
+        Self {
+            status: status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+            headers: header_map(headers),
+            body: Bytes::from_owner(Zeroizing::new(response.body)),
+            pending_identities: response.pending_identities,
+        }
+    }
+}
+
+fn response_of(reply: Reply) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(reply.body));
+    *response.status_mut() = reply.status;
+    *response.headers_mut() = reply.headers;
     response
 }
 
@@ -279,6 +339,7 @@ impl ForwardedRequestHandler for AwsApi {
             let source = source.unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)));
             let origin = ForwardedOrigin {
                 is_secure: forwarded.secure,
+                sender: sender.as_ref(),
             };
             let handled = self.respond(request, source, Some(origin)).await;
             let (parts, body) = handled.response.into_parts();

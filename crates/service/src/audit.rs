@@ -6,6 +6,7 @@
 //! |---|---|
 //! | Opening the trail | `files.rs` |
 //! | Building the record of a call | `recording.rs`, `identity.rs`, `payload.rs`, `decisions.rs` |
+//! | Calls that are forwarded to another region | `recording/forwarded.rs` |
 //! | Signing the trail, and witnessing other trails | `checkpoints.rs` |
 //! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
 //! | Size limits of a record | `size.rs` |
@@ -37,6 +38,7 @@ pub use files::{TrailFiles, TrailOpenError};
 pub use later_revocations::{LogEnd, later_revocations};
 pub use payload::{AuditPayload, Unaudited, non_empty_json};
 pub use peers::TrailService;
+pub use recording::HeldRecords;
 pub(crate) use recording::Recording;
 pub use restore::begin_after_restore;
 pub use search::Position;

@@ -7,7 +7,7 @@ use crate::stand_in::Routing;
 use http::{HeaderMap, HeaderName};
 use kms_authz::{Context, Parameters, Ruling};
 use kms_domain::limits::REQUEST_ID_BYTES_MAX;
-use kms_domain::vocabulary::{AccountId, Principal};
+use kms_domain::vocabulary::{AccountId, Principal, RegionName};
 use kms_domain::{KmsError, Operation};
 use kms_key_stores::KmsCall;
 use kms_platform::errors::OperationError;
@@ -38,6 +38,8 @@ pub struct Call<A = Operation> {
     pub context: Context,
     /// Collects the facts that decide whether a failed call goes to a stand-in partner, if it could.
     pub routing: Option<Arc<Routing>>,
+    /// The region that forwarded the call to this one, if any.
+    pub forwarded_by: Option<RegionName>,
     /// The caller's id for this request, which stays the same across retries.
     pub request_id: Option<RequestId>,
     /// The request id returned to the caller and written to the audit record, if it differs from
@@ -168,6 +170,7 @@ impl<A: CallAction> Call<A> {
             request_id,
             response_id: None,
             routing: None,
+            forwarded_by: None,
             began: Instant::now(),
             deadline,
             timed_view: None,

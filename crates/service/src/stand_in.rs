@@ -7,6 +7,7 @@ mod route;
 
 pub use route::{BLOCK_ADVICE, Route, manages_linked_key, with_alternatives};
 
+use crate::audit::HeldRecords;
 use crate::{Call, Service};
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::feature_level::{MANAGEMENT_LEVEL, SHARED_GRANTS_LEVEL};
@@ -24,9 +25,23 @@ pub struct Routing {
     primary: OnceLock<RegionName>,
     is_unserved: AtomicBool,
     met_disabled_copy: AtomicBool,
+    held_records: Option<HeldRecords>,
 }
 
 impl Routing {
+    /// Creates the routing of a call whose audit records wait in `held_records`, until it is known which region responds.
+    pub fn holding(held_records: HeldRecords) -> Self {
+        Self {
+            held_records: Some(held_records),
+            ..Self::default()
+        }
+    }
+
+    /// The records that [`Routing::holding`] has kept from the trail.
+    pub fn held_records(&self) -> Option<&HeldRecords> {
+        self.held_records.as_ref()
+    }
+
     /// Records the primary of a linked replica that the caller is authorized for, if its callers manage the key through
     /// this copy. They do after a failover, and to undo a DisableKey, which has reached the primary too.
     pub(crate) fn record_key(&self, call: &Call, key: &Key) {

@@ -111,6 +111,12 @@ pub struct Additional {
     /// The region that the request was signed for, if this region stood in for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub addressed_region: Option<String>,
+    /// The region that ran the call, if this one only forwarded it. Such a record is read-only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forwarded_to: Option<String>,
+    /// The region that received the call and forwarded it to this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forwarded_by: Option<String>,
     /// The index of the log entry that made the change. It shows whether a backup contains the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_index: Option<u64>,
@@ -427,6 +433,15 @@ impl Event<'_> {
                 && (self.was_allowed() || self.error_message.as_deref() == Some(NODE_ENDED))
         });
         may_be_made && !self.read_only && self.event_type != INTENT && self.event_source != STS_SOURCE
+    }
+
+    /// Whether the event records a change that timed out in this region, and so may have been made. Unlike
+    /// [`Event::is_change`], this needs no authorization: a retry can be denied because the first attempt has removed
+    /// the caller's own access.
+    pub fn is_undecided_change(&self) -> bool {
+        !self.read_only
+            && self.error_code.as_deref() == Some("DependencyTimeoutException")
+            && self.additional_event_data.is_some()
     }
 
     /// Whether the call concerns a resource of another account, whose owner sees it too.

@@ -58,6 +58,7 @@ impl AwsApi {
             timed_view: None,
             read_at: None,
             routing: None,
+            forwarded_by: arrival.forwarded_by,
         };
 
         match auth.service {

@@ -17,6 +17,16 @@ use kms_service::{Call, CallAction, ReadOnly, RequestId, UNKNOWN_OPERATION};
 use kms_transport::http::SecretBuffer;
 use std::sync::Arc;
 
+/// Returns the action that an STS request names.
+pub(super) fn sts_action(signed: &Signed<'_>) -> Action {
+    let unknown = Action::Sts(UNKNOWN_OPERATION);
+    match request::parameters(AwsService::Sts, signed.parts, &signed.body) {
+        Ok(parsed) if parsed.action == sts::GET_CALLER_IDENTITY => Action::GetCallerIdentity,
+        Ok(parsed) => sts_operation(&parsed.action).map_or(unknown, Action::from),
+        Err(_) => unknown,
+    }
+}
+
 impl AwsApi {
     /// Runs an STS operation and returns its XML response.
     pub(super) async fn call_sts(
@@ -136,9 +146,9 @@ impl AwsApi {
         let call = incoming.call(operation, invocation);
         let home = home_region::destination(&self.authenticator.node().view().state, &call);
         if let Some((forwarder, home)) = arrival.forwarder.zip(home) {
-            let origin = (arrival.from, call.context.is_secure);
+            let origin = self.origin(arrival, &call.context, operation.into(), operation.is_change());
             return forwarder
-                .forward_to_home(&self.authenticator, home, signed, origin, call.deadline)
+                .forward_to_home(&self.authenticator, home, signed, &origin, call.deadline)
                 .await
                 .map(Outcome::Forwarded);
         }

@@ -2,19 +2,20 @@
 //!
 //! [`Route`] says what a stand-in serves in every protocol. This module adds the forwarding of signed requests.
 
-use super::{AuthenticatedRequest, AwsApi, Outcome};
-use crate::forwarding::{PeerRegion, RegionForwarder, has_plaintext};
+use super::query_calls::sts_action;
+use super::{Arrival, AuthenticatedRequest, AwsApi, Outcome};
+use crate::forwarding::{Origin, PeerRegion, RegionForwarder, has_plaintext};
 use crate::refusal::Refusal;
 use crate::request;
 use crate::sigv4::{AuthHeaders, AwsService, Signed};
 use bytes::Bytes;
-use kms_authz::is_blocked;
+use kms_authz::{Action, is_blocked};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, Operation};
 use kms_platform::errors::OperationError;
 use kms_service::CallAction;
+use kms_service::audit::HeldRecords;
 use kms_service::stand_in::{Route, Routing, manages_linked_key, with_alternatives};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -32,6 +33,37 @@ impl AwsApi {
             && request::operation(&signed.parts.headers).is_ok_and(manages_linked_key)
     }
 
+    /// Runs or forwards a verified KMS or STS request. `addressed` is the peer that it is signed for, if any.
+    pub(super) async fn route(
+        &self,
+        arrival: &Arrival<'_>,
+        addressed: Option<&PeerRegion>,
+        auth: &AuthHeaders,
+        incoming: AuthenticatedRequest<'_>,
+        signed: Signed<'_>,
+    ) -> Result<Outcome, Refusal> {
+        let origin = if auth.service == AwsService::Sts {
+            self.origin(arrival, &incoming.context, sts_action(&signed), false)
+        } else {
+            let operation = request::operation(&signed.parts.headers)?;
+            self.origin(
+                arrival,
+                &incoming.context,
+                Action::Kms(operation),
+                operation.is_change(),
+            )
+        };
+
+        let router = Router {
+            api: self,
+            forwarder: arrival.forwarder,
+            addressed,
+            signed,
+            origin: &origin,
+        };
+        router.run(auth, incoming).await
+    }
+
     /// Whether this node runs the cryptographic operations that `sender` forwards.
     pub(crate) fn accepts_plaintexts_from(&self, sender: &RegionName) -> bool {
         self.service.stand_in.forward_plaintexts
@@ -41,22 +73,18 @@ impl AwsApi {
 }
 
 /// Routes one verified request.
-pub(super) struct Router<'a> {
-    pub(super) api: &'a AwsApi,
+struct Router<'a> {
+    api: &'a AwsApi,
     /// `None` if the request has been forwarded already.
-    pub(super) forwarder: Option<&'a RegionForwarder>,
+    forwarder: Option<&'a RegionForwarder>,
     /// The peer that the request is signed for, or `None` for this region.
-    pub(super) addressed: Option<&'a PeerRegion>,
-    pub(super) signed: Signed<'a>,
-    pub(super) origin: (SocketAddr, bool),
+    addressed: Option<&'a PeerRegion>,
+    signed: Signed<'a>,
+    origin: &'a Origin<'a>,
 }
 
 impl Router<'_> {
-    pub(super) async fn run(
-        &self,
-        auth: &AuthHeaders,
-        incoming: AuthenticatedRequest<'_>,
-    ) -> Result<Outcome, Refusal> {
+    async fn run(&self, auth: &AuthHeaders, incoming: AuthenticatedRequest<'_>) -> Result<Outcome, Refusal> {
         let Some(addressed) = self.addressed else {
             return self.manage(auth, incoming).await;
         };
@@ -90,7 +118,7 @@ impl Router<'_> {
                 })?));
             }
             if let Some(outcome) = self.try_addressed(REVOCATION_WAIT_MAX).await {
-                return Ok(outcome);
+                return outcome;
             }
         }
 
@@ -123,7 +151,7 @@ impl Router<'_> {
     async fn stand_in(
         &self,
         auth: &AuthHeaders,
-        incoming: AuthenticatedRequest<'_>,
+        mut incoming: AuthenticatedRequest<'_>,
         region: &RegionName,
     ) -> Result<Outcome, Refusal> {
         let service = &self.api.service;
@@ -143,19 +171,28 @@ impl Router<'_> {
         if prefers_addressed {
             let forwarded = self.try_addressed(READ_WAIT_MAX).await;
             if let Some(outcome) = forwarded {
-                return Ok(outcome);
+                return outcome;
             }
+        }
+
+        // The trail must not report a refusal here if the addressed region then serves the call.
+        if has_plaintext && may_forward_secrets() {
+            let held = HeldRecords::new(Arc::clone(&service.audit));
+            incoming.routing = Some(Arc::new(Routing::holding(held)));
         }
 
         self.record_standing_in(region);
         let (result, routing) = self.run_here(auth, incoming).await;
 
-        if has_plaintext && routing.needs_addressed_region() && may_forward_secrets() {
-            let time_left = deadline.saturating_duration_since(Instant::now());
-            let forwarded = self.try_addressed(time_left).await;
-            if let Some(outcome) = forwarded {
-                return Ok(outcome);
+        if let Some(held) = routing.held_records() {
+            if routing.needs_addressed_region() && may_forward_secrets() {
+                let time_left = deadline.saturating_duration_since(Instant::now());
+                let forwarded = held.replace_with(self.try_addressed(time_left)).await;
+                if let Some(outcome) = forwarded {
+                    return outcome;
+                }
             }
+            held.write().await?;
         }
 
         result.map(Outcome::Local).map_err(|refusal| match refusal {
@@ -198,12 +235,12 @@ impl Router<'_> {
         }
     }
 
-    async fn try_addressed(&self, wait_max: Duration) -> Option<Outcome> {
+    async fn try_addressed(&self, wait_max: Duration) -> Option<Result<Outcome, Refusal>> {
         let response = self
             .forwarder?
             .try_forward(self.addressed?, &self.signed, self.origin, wait_max)
-            .await;
-        response.map(Outcome::Forwarded)
+            .await?;
+        Some(response.map(Outcome::Forwarded).map_err(Refusal::from))
     }
 
     async fn run_here(
@@ -211,7 +248,7 @@ impl Router<'_> {
         auth: &AuthHeaders,
         mut incoming: AuthenticatedRequest<'_>,
     ) -> (Result<Bytes, Refusal>, Arc<Routing>) {
-        let routing = Arc::clone(incoming.routing.insert(Arc::default()));
+        let routing = Arc::clone(incoming.routing.get_or_insert_default());
         self.api
             .service
             .record_use_by(&incoming.context, auth.service.as_str());

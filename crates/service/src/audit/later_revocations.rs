@@ -118,10 +118,7 @@ impl Search {
 }
 
 fn may_have_revoked(event: &Event<'_>) -> bool {
-    // A retry can be denied because the first attempt has removed the caller's own access.
-    let is_undecided = event.error_code.as_deref() == Some("DependencyTimeoutException")
-        && event.additional_event_data.is_some();
-    let may_have_changed = event.event_type == INTENT || is_undecided || event.is_change();
+    let may_have_changed = event.event_type == INTENT || event.is_undecided_change() || event.is_change();
     if !may_have_changed || event.is_automatic() {
         return false;
     }

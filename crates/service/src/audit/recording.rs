@@ -1,6 +1,10 @@
 //! Records one call in the audit trail: an intent before a change is proposed, and the outcome before the
 //! response is sent.
 
+mod forwarded;
+
+pub use forwarded::HeldRecords;
+
 use super::identity::identity_of;
 use super::payload::{AuditPayload, members_of, with_defaults};
 use super::rationing::RATIONED;
@@ -160,9 +164,10 @@ impl<'a, A: CallAction> Recording<'a, A> {
         };
 
         let audit = self.audit;
+        let held = self.held_records();
         async move {
             audit
-                .write([entry])
+                .write_or_hold([entry], held)
                 .await
                 .map_err(|error| unwritten(error, has_changed))
         }
@@ -179,7 +184,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
 
         self.awaits_outcome = false;
         self.audit
-            .write(entries)
+            .write_or_hold(entries, self.held_records())
             .await
             .map_err(|error| unwritten(error, false))
     }
@@ -321,6 +326,8 @@ impl<'a, A: CallAction> Recording<'a, A> {
                 .and_then(|(_, resource)| resource_of(resource, region, &self.account))
                 .map(|resource| resource.arn.into_owned()),
             addressed_region: call.context.addressed_region.as_ref().map(ToString::to_string),
+            forwarded_to: None,
+            forwarded_by: call.forwarded_by.as_ref().map(ToString::to_string),
             log_index: if has_changed { call.log_index() } else { None },
             previous_kms: !call.previous_responses().is_empty(),
             item_count: call.batch.and_then(|batch| batch.items).map(|items| items as u64),
@@ -440,6 +447,11 @@ pub(super) fn code_of(action: Action, error: &OperationError) -> String {
         }
         _ => error.exception(),
     };
+    recorded_code(code)
+}
+
+/// Translates the code that a caller receives to the one that CloudTrail records.
+fn recorded_code(code: &str) -> String {
     match code {
         "AccessDenied" | "AccessDeniedException" => "AccessDenied".to_owned(),
         "ValidationError" => "ValidationException".to_owned(),

@@ -155,10 +155,7 @@ impl Changes {
             .unwrap_or_default();
         let name = &*event.event_name;
         let is_intent = event.event_type == INTENT;
-        // A retry can be denied because the first attempt has removed the caller's own access.
-        let is_undecided = event.error_code.as_deref() == Some("DependencyTimeoutException")
-            && event.additional_event_data.is_some();
-        let may_have_changed = is_intent || is_undecided || event.is_change();
+        let may_have_changed = is_intent || event.is_undecided_change() || event.is_change();
         if !is_later || !may_have_changed || parameters["dryRun"] == true {
             return;
         }
