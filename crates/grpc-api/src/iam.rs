@@ -1,6 +1,7 @@
 //! `concord.kms.v1.Iam`: AWS IAM over gRPC. Requests use the query protocol's parameters, and responses are
 //! JSON.
 
+use crate::addressing::addressed_region;
 use crate::new_call;
 use http::HeaderMap;
 use kms_authz::Action;
@@ -49,7 +50,13 @@ pub(crate) async fn call(
     let form = Form::new(request.parameters);
     let mut form = form.check_names().map(|()| form);
     let request_id = request_id(&headers, &mut form);
-    let call = new_call(&service, operation, peer, request_id, &headers);
+    let mut call = new_call(&service, operation, peer, request_id, &headers);
+
+    // Identities are the same in all regions, so the addressed region only adds its blocks.
+    match addressed_region(&service, &headers) {
+        Ok(addressed) => call.context.addressed_region = addressed,
+        Err(error) => form = Err(error),
+    }
 
     let execute = |call, form| Iam::execute(Arc::clone(&service), call, form);
     let output = service.handle(call, form, execute).await?;

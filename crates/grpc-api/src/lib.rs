@@ -3,8 +3,10 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod addressing;
 mod iam;
 
+use addressing::Addressing;
 use http::{HeaderMap, Request};
 use kms_authz::Caller;
 use kms_domain::Operation;
@@ -12,6 +14,7 @@ use kms_domain::vocabulary::Principal;
 use kms_operations::KmsRequest;
 use kms_platform::errors::status;
 use kms_platform::identity::Peer;
+use kms_platform::readiness::Readiness;
 use kms_proto::kms::v1;
 use kms_service::call::{deadline, request_id};
 use kms_service::{Call, CallAction, RequestId, Service, batch};
@@ -23,16 +26,28 @@ use std::sync::Arc;
 
 const PATH_PREFIX: &str = "/concord.kms.v1.Kms/";
 
+/// A second name of the same service, for calls that address a region. Releases before 0.6.0 would ignore the region
+/// and use their own keys, but they reject this name.
+const ADDRESSED_PATH_PREFIX: &str = "/concord.kms.v1.AddressedKms/";
+
 /// The gRPC KMS and IAM services of one node.
 pub struct KmsService {
-    service: Arc<Service>,
+    node: Arc<Node>,
     others: Router,
+}
+
+/// What every call needs of the node.
+struct Node {
+    service: Arc<Service>,
+    /// Records the regions for which the node stands in.
+    readiness: Readiness,
 }
 
 impl KmsService {
     /// Creates the gRPC service on top of the node's operations. `others` receives all other calls.
-    pub fn new(service: Arc<Service>, others: Router) -> Self {
-        Self { service, others }
+    pub fn new(service: Arc<Service>, readiness: Readiness, others: Router) -> Self {
+        let node = Arc::new(Node { service, readiness });
+        Self { node, others }
     }
 
     /// Reads a request of type `Q`, runs it and encodes its response.
@@ -46,26 +61,35 @@ impl KmsService {
         Q: KmsRequest + Message + Default + 'static,
         Q::Response: Message,
     {
-        let service = Arc::clone(&self.service);
+        let node = Arc::clone(&self.node);
         let peer = peer.clone();
         grpc::with_message(request, move |headers, mut request| async move {
+            let service = &*node.service;
             let request_id = request_id(&headers, &mut request);
-            let call = new_call(&service, operation, peer, request_id, &headers);
+            let mut call = new_call(service, operation, peer, request_id, &headers);
+            let mut addressing = Addressing::of(service, &node.readiness, &headers, &mut call);
             drop(headers);
-            let response = Q::handle(&service, call, request).await;
-            let response = response.map_err(|error| status(&error))?;
+
+            let response = Q::handle(service, call, addressing.check().and(request)).await;
+            let response = response.map_err(|error| status(&addressing.error_for_caller(service, error)))?;
             grpc::respond(&response.0, batch::RESPONSE_BYTES_MAX)
         })
     }
 
     fn run_iam(&self, peer: &Peer<Principal>, request: Request<RequestBody>) -> PendingResponse {
-        let service = Arc::clone(&self.service);
+        let service = Arc::clone(&self.node.service);
         let peer = peer.clone();
         grpc::with_message(request, move |headers, request| async move {
             let response = iam::call(service, peer, headers, request).await;
             grpc::respond(&response.map_err(|error| status(&error))?.0, usize::MAX)
         })
     }
+}
+
+/// Returns the method that a path names, if it belongs to the KMS service.
+fn method_of(path: &str) -> Option<&str> {
+    path.strip_prefix(PATH_PREFIX)
+        .or_else(|| path.strip_prefix(ADDRESSED_PATH_PREFIX))
 }
 
 /// Whether the operation is so short that it should run in the task of its connection. Slow private key
@@ -91,7 +115,7 @@ macro_rules! operations {
     ) => {
         impl Handler<Peer<Principal>> for KmsService {
             fn handle(&self, peer: &Peer<Principal>, request: Request<RequestBody>) -> PendingResponse {
-                let (response, is_short) = match request.uri().path().strip_prefix(PATH_PREFIX) {
+                let (response, is_short) = match method_of(request.uri().path()) {
                     $(Some(stringify!($name)) => {
                         let operation = Operation::$name;
                         (self.run::<v1::$request>(operation, peer, request), is_short(operation))

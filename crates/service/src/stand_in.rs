@@ -5,7 +5,7 @@
 
 mod route;
 
-pub use route::{BLOCK_ADVICE, Route, manages_linked_key, with_alternatives};
+pub use route::{BLOCK_ADVICE, Route, manages_linked_key, not_served, with_alternatives};
 
 use crate::audit::HeldRecords;
 use crate::{Call, Service};
@@ -16,6 +16,7 @@ use kms_domain::state::LossStatus;
 use kms_domain::vocabulary::{KeyReference, RegionName};
 use kms_domain::{KmsError, Operation, Resolved, State};
 use kms_platform::errors::OperationError;
+use kms_platform::readiness::Readiness;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -156,7 +157,7 @@ pub fn check_has_grants(
     operation: Operation,
 ) -> Result<(), OperationError> {
     if is_about_grants(operation) && !state.shares_grants_with(addressed) {
-        return Err(OperationError::Timeout(format!(
+        return Err(not_served(format!(
             "Only {addressed} has its grants, because copying them needs feature level {SHARED_GRANTS_LEVEL} in both \
              regions. Try again when {addressed} is available."
         )));
@@ -249,14 +250,30 @@ impl Service {
     /// Returns the error to send once the real one has been audited. A stand-in cannot know how the
     /// `addressed` region would have responded, and an application might discard data whose key is "not found".
     pub fn error_for_caller(&self, addressed: Option<&RegionName>, error: OperationError) -> OperationError {
-        match addressed {
-            Some(addressed) if has_replaced(&self.node.view().state, addressed) => error,
-            Some(addressed) if depends_on_region(&error) => OperationError::Timeout(format!(
-                "{own} is standing in for {addressed} and cannot serve this request; try again later. The \
-                 audit trail of {own} has the reason.",
-                own = self.region
-            )),
-            _ => error,
+        let Some(addressed) = addressed else {
+            return error;
+        };
+        if !depends_on_region(&error) || has_replaced(&self.node.view().state, addressed) {
+            return error;
+        }
+
+        let text = format!(
+            "{own} is standing in for {addressed} and cannot serve this request; try again later. The \
+             audit trail of {own} has the reason.",
+            own = self.region
+        );
+        // All nodes would refuse alike, but another one may be faster or healthier.
+        if error.outcome() == "refused" {
+            not_served(text)
+        } else {
+            OperationError::Timeout(text)
+        }
+    }
+
+    /// Counts a call that is served for the `addressed` region. For a retired region that is normal, and must raise no alert.
+    pub fn record_standing_in(&self, readiness: &Readiness, addressed: &RegionName) {
+        if !self.node.view().state.is_retired(addressed) {
+            readiness.record_standing_in(addressed);
         }
     }
 }

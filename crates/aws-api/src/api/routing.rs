@@ -137,7 +137,7 @@ impl Router<'_> {
         service.check_manages(&incoming.context, operation)?;
 
         if self.forwarder.is_some() {
-            self.record_standing_in(region);
+            service.record_standing_in(&self.api.balancing.readiness, region);
         }
         self.manage(auth, incoming)
             .await
@@ -181,7 +181,7 @@ impl Router<'_> {
             incoming.routing = Some(Arc::new(Routing::holding(held)));
         }
 
-        self.record_standing_in(region);
+        service.record_standing_in(&self.api.balancing.readiness, region);
         let (result, routing) = self.run_here(auth, incoming).await;
 
         if let Some(held) = routing.held_records() {
@@ -226,13 +226,6 @@ impl Router<'_> {
             ));
         }
         result.map(Outcome::Local)
-    }
-
-    /// Counts a call that is served for `region`. For a retired region that is normal, and must raise no alert.
-    fn record_standing_in(&self, region: &RegionName) {
-        if !self.api.authenticator.node().view().state.is_retired(region) {
-            self.api.balancing.readiness.record_standing_in(region);
-        }
     }
 
     async fn try_addressed(&self, wait_max: Duration) -> Option<Result<Outcome, Refusal>> {

@@ -13,6 +13,8 @@ pub enum Cause {
     PolicyLockout,
     /// The managed policy has the maximum number of versions.
     PolicyVersionLimit,
+    /// A stand-in has refused the call, which changed nothing. Only another region can run it.
+    NotServed,
 }
 
 impl OperationError {
@@ -22,6 +24,7 @@ impl OperationError {
             Self::Caused(_, Cause::GuestSession) => Some("GUEST_SESSION"),
             Self::Caused(_, Cause::PolicyLockout) => Some("POLICY_LOCKOUT"),
             Self::Caused(_, Cause::PolicyVersionLimit) => Some("POLICY_VERSION_LIMIT"),
+            Self::Caused(_, Cause::NotServed) => Some("NOT_SERVED"),
             Self::Unconfirmed(_) => Some(CAUSE_UNCONFIRMED_CHANGE),
             _ => None,
         }

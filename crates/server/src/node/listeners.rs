@@ -274,7 +274,7 @@ async fn client(
     serve(
         listener,
         identify,
-        KmsService::new(service, Router::new(routes)),
+        KmsService::new(service, running.readiness.clone(), Router::new(routes)),
         running,
         stop,
     )

@@ -6,9 +6,9 @@
 use super::has_replaced;
 use crate::{CallAction, Service};
 use kms_authz::{Context, stand_in_serves};
-use kms_domain::Operation;
 use kms_domain::vocabulary::RegionName;
-use kms_platform::errors::OperationError;
+use kms_domain::{KmsError, Operation};
+use kms_platform::errors::{Cause, OperationError};
 
 /// Names the revocation that needs no other region.
 pub const BLOCK_ADVICE: &str =
@@ -128,8 +128,17 @@ impl Service {
              for callers that their policies allow",
             self.region
         );
-        with_alternatives(OperationError::Timeout(text), operation.is_change())
+        not_served(with_alternatives(
+            OperationError::Timeout(text),
+            operation.is_change(),
+        ))
     }
+}
+
+/// Returns the error for a call that a stand-in cannot serve. Callers retry it like a timeout. Its cause tells `kmsctl`
+/// that nothing has changed, so that it may ask another partner.
+pub fn not_served(reason: impl ToString) -> OperationError {
+    OperationError::Caused(KmsError::DependencyTimeout(reason.to_string()), Cause::NotServed)
 }
 
 /// Adds the revocations that work during an outage to the error of a change that an unavailable region must make.
