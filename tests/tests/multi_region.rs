@@ -1,5 +1,6 @@
 //! Ordinary replication between regions, and the council.
 
+mod addressing;
 mod council;
 mod cross_region_decrypt;
 mod heartbeats;

@@ -31,6 +31,9 @@ pub(crate) struct Context {
     pub(crate) admin_endpoints: Vec<String>,
     /// The region for which requests are signed, if it is not the context's name.
     pub(crate) region: Option<String>,
+    /// The contexts to which key commands fall back while this one is unavailable, in this order.
+    #[serde(default)]
+    pub(crate) stand_ins: Vec<String>,
     /// The endpoint for AWS clients: `https://host:port`, or `http://host:port` on loopback.
     pub(crate) http_endpoint: Option<String>,
     /// PEM file: the CA that signed the certificate of `http_endpoint`. Not needed if AWS clients already

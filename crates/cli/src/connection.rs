@@ -1,14 +1,17 @@
 //! Calls the nodes of one region over mutual TLS, and moves on to the next node when one is unavailable. All
-//! attempts of a call share one deadline and one request id, so that a change is applied at most once.
+//! attempts of a call share one deadline and one request id, so that a change is applied at most once. If all
+//! nodes are unavailable, a call may fall back to the region's stand-ins.
 
 mod aws_json;
 mod encoded;
 mod errors;
+mod fallback;
 mod retry;
 mod rpc;
 mod signed;
 
 pub(crate) use errors::expiry_in_error;
+pub(crate) use fallback::ONLY_KEY_COMMANDS;
 pub(crate) use rpc::Rpc;
 
 use std::cell::Cell;
@@ -28,6 +31,7 @@ use zeroize::Zeroizing;
 
 use self::encoded::{BackupStream, EncodedCall, Reply, decode};
 use self::errors::chain;
+use self::fallback::Fallback;
 use self::rpc::{CREATE_BACKUP, Method};
 use crate::config::Context;
 use crate::failure::Failure;
@@ -65,6 +69,7 @@ pub(crate) struct Connection {
     nodes: Vec<Node>,
     timeout: Duration,
     invocation_id: Option<String>,
+    fallback: Fallback,
 }
 
 /// One listener, connected when first needed.
@@ -80,6 +85,8 @@ struct Node {
     certificate_refused: Cell<bool>,
     /// The approvals that every call carries.
     approvals: Vec<AsciiMetadataValue>,
+    /// Whether calls go to the AWS API. Their signature then names the addressed region.
+    is_signed: bool,
 }
 
 impl Connection {
@@ -134,12 +141,14 @@ impl Connection {
             certificate: PathBuf::new(),
             certificate_refused: Cell::new(false),
             approvals: Vec::new(),
+            is_signed: true,
         };
         Ok(Self {
             context: name.to_owned(),
             nodes: vec![node],
             timeout,
             invocation_id,
+            fallback: Fallback::default(),
         })
     }
 
@@ -176,6 +185,7 @@ impl Connection {
                 certificate: files.certificate.to_owned(),
                 certificate_refused: Cell::new(false),
                 approvals: Vec::new(),
+                is_signed: false,
             });
         }
         Ok(Self {
@@ -183,6 +193,7 @@ impl Connection {
             nodes,
             timeout,
             invocation_id,
+            fallback: Fallback::default(),
         })
     }
 
@@ -195,15 +206,16 @@ impl Connection {
     }
 
     /// Splits the connection into one for each node, paired with the node's URL, so that every node can be
-    /// queried.
+    /// queried. The nodes of its stand-ins come last.
     pub(crate) fn split(self) -> Vec<(String, Self)> {
         let Self {
             context,
             nodes,
             timeout,
             invocation_id,
+            fallback,
         } = self;
-        nodes
+        let mut connections: Vec<_> = nodes
             .into_iter()
             .map(|node| {
                 let url = node.url.clone();
@@ -215,10 +227,14 @@ impl Connection {
                         nodes: vec![node],
                         timeout,
                         invocation_id,
+                        fallback: fallback.without_stand_ins(),
                     },
                 )
             })
-            .collect()
+            .collect();
+
+        connections.extend(fallback.stand_ins.into_iter().flat_map(Self::split));
+        connections
     }
 
     /// Derives the request id for the step `name` from `--invocation-id`, if that was given. A command with

@@ -64,6 +64,14 @@ pub(crate) enum Failure {
         /// Whether the call could change something.
         repeat: Repeat,
     },
+    /// The context is unavailable, and none of its stand-ins has served the call.
+    #[error("{cause}")]
+    Unserved {
+        /// The failure of the region that may have run the call, or else that of the context.
+        cause: Box<Failure>,
+        /// One line for each stand-in, with the reason.
+        stand_ins: Vec<String>,
+    },
     /// The condition that `--wait` waited for was not met in time.
     #[error("{0}")]
     NotYet(String),
@@ -201,7 +209,7 @@ impl Failure {
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) | Self::NoBatches => ExitCode::Refused,
             Self::LinesFailed(_) => ExitCode::LinesFailed,
-            Self::BatchStopped { cause, .. } => cause.exit_code(),
+            Self::BatchStopped { cause, .. } | Self::Unserved { cause, .. } => cause.exit_code(),
             Self::Interrupted => ExitCode::Interrupted,
             Self::TrailLost(_) | Self::ArchiveIncomplete(_) => ExitCode::NotFound,
             Self::Unhealthy => ExitCode::Unhealthy,
@@ -220,6 +228,11 @@ impl Failure {
             if exception == "DependencyTimeoutException" && is_unconfirmed_change(cause.as_deref(), message))
     }
 
+    /// Whether a stand-in has refused the call without changing anything.
+    pub(crate) fn is_not_served(&self) -> bool {
+        matches!(self, Self::Service { cause: Some(cause), .. } if cause == "NOT_SERVED")
+    }
+
     /// Returns advice for the user, if there is any for this failure.
     fn next_step(&self) -> Option<String> {
         match self {
@@ -228,6 +241,9 @@ impl Failure {
                 Some("docs/operations/operators.md describes roles and approvals".to_owned())
             }
             Self::Service { message, .. } if message.contains("see `kmsctl ") => None,
+            Self::Service { .. } if self.is_not_served() => {
+                Some("nothing was changed; run `kmsctl status` to see how to bring back the region".to_owned())
+            }
 Self::Service {
                 exception,
                 invocation_id,
@@ -295,6 +311,7 @@ Self::Service {
             | Self::Damaged(_)
             | Self::ArchiveIncomplete(_)
             | Self::Incomplete(_)
+            | Self::Unserved { .. }
             | Self::Unhealthy => None,
         }
     }
@@ -303,6 +320,13 @@ Self::Service {
     pub(crate) fn to_text(&self) -> String {
         let mut text = match self {
             Self::BatchStopped { cause, written, .. } => format!("{}\nstopped: {written}", cause.to_text()),
+            Self::Unserved { cause, stand_ins } => {
+                let lines: Vec<String> = stand_ins
+                    .iter()
+                    .map(|line| format!("\nstand-in {line}"))
+                    .collect();
+                cause.to_text() + &lines.concat()
+            }
             _ => format!("error: {self}"),
         };
         if let Self::Service {
@@ -325,6 +349,10 @@ Self::Service {
         if let Self::BatchStopped { cause, next_line, .. } = self {
             error = cause.to_json()["Error"].take();
             error["NextLine"] = json!(next_line);
+        }
+        if let Self::Unserved { cause, stand_ins } = self {
+            error = cause.to_json()["Error"].take();
+            error["StandIns"] = json!(stand_ins);
         }
 
         if let Self::Service {
@@ -367,7 +395,8 @@ const CHECK_ACCESS: &str = "check that the key or a replica of it exists in this
 fn advice_for_exception(exception: &str) -> Option<&'static str> {
     Some(match exception {
         "NotFoundException" => {
-            "run `kmsctl keys list` or `kmsctl aliases list`, or select another region with `--context`"
+            "run `kmsctl keys list` or `kmsctl aliases list`, or select another region with `--context`; \
+             at a stand-in, name the key's region with `--for-region`"
         }
         "CustomKeyStoreNotFoundException" | "CustomKeyStoreInvalidStateException" => {
             "run `kmsctl key-stores list` to see the account's key stores and their states"

@@ -37,6 +37,9 @@ pub(crate) struct Options {
     /// commands
     #[arg(long, global = true, value_parser = parse::endpoint, value_name = "URL")]
     pub(crate) endpoint: Option<String>,
+    /// Use the keys of REGION at the selected context, which must stand in for it
+    #[arg(long, global = true, value_name = "REGION")]
+    pub(crate) for_region: Option<String>,
     /// Request ID for safe retries: a change that is repeated with the same ID is applied at most once
     #[arg(long, global = true, value_parser = parse::invocation_id, value_name = "ID")]
     pub(crate) invocation_id: Option<String>,

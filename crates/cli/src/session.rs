@@ -6,7 +6,7 @@ use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 
 use crate::config::{self, Config, Context};
-use crate::connection::{Connection, TlsFiles};
+use crate::connection::{Connection, ONLY_KEY_COMMANDS, TlsFiles};
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::output::Format;
@@ -98,13 +98,58 @@ impl Session {
         self.config.context(self.options.context.as_deref())
     }
 
-    /// Returns a connection to the client listeners of the selected context.
+    /// Returns a connection to the client listeners of the selected context. It falls back to the context's
+    /// stand-ins, unless the options say where a call must go.
     pub(crate) fn kms(&self) -> Result<Connection, Failure> {
         let (name, context) = self.context()?;
-        self.kms_at(name, context, self.options.endpoint.as_ref())
+        let endpoint = self.options.endpoint.as_ref();
+        if let Some(region) = &self.options.for_region {
+            return self.kms_for(region, name, context.clone(), endpoint);
+        }
+
+        let mut connection = self.kms_at(name, context, endpoint)?;
+        if endpoint.is_none() {
+            for stand_in in &context.stand_ins {
+                connection.add_stand_in(stand_in, self.stand_in(name, context, stand_in));
+            }
+        }
+        Ok(connection)
     }
 
-    /// Returns a connection to the client listeners of the context called `name`.
+    /// Returns the connection to the context `stand_in`, to which the context `name` falls back.
+    fn stand_in(&self, name: &str, context: &Context, stand_in: &str) -> Result<Connection, Failure> {
+        let (_, listed) = self.config.context(Some(stand_in))?;
+        // The stand-in's context may name a caller of another account, where an alias names another key.
+        let as_same_caller = Context {
+            certificate: context.certificate.clone(),
+            key: context.key.clone(),
+            ..listed.clone()
+        };
+
+        let region = context.region.as_deref().unwrap_or(name);
+        let connection = self.kms_for(region, stand_in, as_same_caller, None)?;
+        Ok(match self.format() {
+            Format::Table => connection.with_note(format!(
+                "note: {name} is unavailable, so {stand_in} stands in for it"
+            )),
+            // Programs parse standard error as the JSON of a failure.
+            Format::Json => connection,
+        })
+    }
+
+    /// Like [`Self::kms_at`], for calls that are addressed to `region`.
+    fn kms_for(
+        &self,
+        region: &str,
+        name: &str,
+        mut context: Context,
+        endpoint: Option<&String>,
+    ) -> Result<Connection, Failure> {
+        context.region = Some(region.to_owned());
+        self.kms_at(name, &context, endpoint)?.addressed_to(region)
+    }
+
+    /// Returns a connection to the client listeners of the context called `name`. It never falls back.
     pub(crate) fn kms_of(&self, name: &str) -> Result<Connection, Failure> {
         let (name, context) = self.config.context(Some(name))?;
         self.kms_at(name, context, None)
@@ -154,6 +199,10 @@ impl Session {
         endpoint: Option<&String>,
         timeout: Duration,
     ) -> Result<Connection, Failure> {
+        if self.options.for_region.is_some() {
+            return Err(Failure::Usage(ONLY_KEY_COMMANDS.to_owned()));
+        }
+
         let (Some(server_ca), Some(certificate), Some(key)) = (
             &context.admin_server_ca,
             &context.admin_certificate,

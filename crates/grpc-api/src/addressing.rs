@@ -51,7 +51,7 @@ pub(crate) fn addressed_region(
     Ok(Some(region))
 }
 
-/// What the addressed region means for one KMS call.
+/// The effect of the addressed region on one KMS call.
 #[derive(Default)]
 pub(crate) struct Addressing {
     /// The reason why the call must not run. The audit trail records it.

@@ -36,7 +36,7 @@ pub struct KmsService {
     others: Router,
 }
 
-/// What every call needs of the node.
+/// The parts of the node that all calls share.
 struct Node {
     service: Arc<Service>,
     /// Records the regions for which the node stands in.

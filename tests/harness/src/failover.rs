@@ -96,6 +96,14 @@ pub fn pair_as_stand_ins(cluster: &Cluster) -> anyhow::Result<()> {
     nodes.try_for_each(|node| append_config(cluster, &node, &pair_section(cluster)))
 }
 
+/// Lets `kmsctl` fall back from [`LOST`] to the contexts `stand_ins`, until the cluster's nodes change.
+pub fn let_kmsctl_fall_back(cluster: &Cluster, stand_ins: &[&str]) -> anyhow::Result<()> {
+    let path = cluster.kmsctl_config();
+    let header = format!("[contexts.{LOST}]\n");
+    let config = fs::read_to_string(&path)?.replace(&header, &format!("{header}stand_ins = {stand_ins:?}\n"));
+    Ok(fs::write(path, config)?)
+}
+
 /// Gives a new node the section of [`pair_as_stand_ins`], if its region has it.
 pub(crate) fn follow_stand_ins(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     let section = pair_section(cluster);

@@ -31,6 +31,7 @@ use tokio::task::LocalSet;
 use self::confirmation::Confirmations;
 use self::monitor::Monitor;
 use self::sign_in::SignIn;
+use crate::connection::ONLY_KEY_COMMANDS;
 use crate::failure::Failure;
 use crate::options::Options;
 use crate::output;
@@ -147,6 +148,9 @@ fn open_sessions(session: &Session) -> Result<BTreeMap<String, Rc<Session>>, Fai
     }
     if session.options().invocation_id.is_some() {
         return usage("every change in the console needs its own request ID: omit --invocation-id");
+    }
+    if session.options().for_region.is_some() {
+        return usage(ONLY_KEY_COMMANDS);
     }
     if !session.options().approvals.is_empty() {
         return usage("the console asks for an approval when a change needs one: omit --approval");

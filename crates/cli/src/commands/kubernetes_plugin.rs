@@ -98,6 +98,7 @@ fn reject_unused(options: &Options) -> Result<(), Failure> {
             options.context.is_some() && options.context != context_variable,
         ),
         ("--endpoint", options.endpoint.is_some()),
+        ("--for-region", options.for_region.is_some()),
         ("--timeout", options.timeout.is_some()),
         ("--invocation-id", options.invocation_id.is_some()),
         ("--approval", !options.approvals.is_empty()),

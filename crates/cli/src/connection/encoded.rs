@@ -8,12 +8,16 @@ use prost::Message;
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status, Streaming};
 use zeroize::Zeroizing;
 
 use super::rpc::Method;
 use super::{Channel, INVOCATION_ID};
 use crate::failure::Failure;
+
+/// The gRPC metadata key of the addressed region.
+const REGION: &str = "concord-region";
 
 /// What all attempts of a call share.
 pub(super) struct EncodedCall {
@@ -51,15 +55,25 @@ impl EncodedCall {
         request
     }
 
-    /// Sends `request` once.
-    pub(super) async fn send(&self, channel: Channel, request: Request<Bytes>) -> Result<Reply, Status> {
+    /// Sends `request` once. `addressed` is the region for which the node stands in, if any.
+    pub(super) async fn send(
+        &self,
+        channel: Channel,
+        mut request: Request<Bytes>,
+        addressed: Option<&AsciiMetadataValue>,
+    ) -> Result<Reply, Status> {
         let mut client = Grpc::new(channel).max_decoding_message_size(self.method.response_bytes_max);
         client
             .ready()
             .await
             .map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
 
-        let path = PathAndQuery::from_static(self.method.path);
+        let mut path = PathAndQuery::from_static(self.method.path);
+        if let Some((region, addressed_path)) = addressed.zip(self.method.addressed_path) {
+            request.metadata_mut().insert(REGION, region.clone());
+            path = PathAndQuery::from_static(addressed_path);
+        }
+
         if self.method.is_streaming {
             let response = client.server_streaming(request, path, BytesCodec).await?;
             Ok(Reply::Stream(Box::new(response.into_inner())))

@@ -3,10 +3,10 @@
 use std::error::Error;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
 use kms_client::HttpError;
 use kms_proto::admin_access::APPROVAL_HEADER;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status, TimeoutExpired};
 use tower::ServiceExt;
 
@@ -23,7 +23,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The reason why one attempt of a call failed.
 enum Attempt {
-    /// The connection or handshake failed, so the node has not received the call.
+    /// The connection or handshake failed, or the node lacks the method. It has not run the call.
     NotSent {
         reason: String,
         certificate_refused: bool,
@@ -42,23 +42,26 @@ enum Attempt {
 }
 
 impl Connection {
-    /// Returns the reply to `call`, and the node that sent it. The box keeps the callers' futures small.
-    pub(super) fn send<'a>(
-        &'a self,
-        call: &'a EncodedCall,
-    ) -> LocalBoxFuture<'a, Result<(&'a Node, Reply), Failure>> {
-        Box::pin(self.try_nodes(call))
-    }
-
     /// Cycles through the nodes until the deadline while they are slow or unavailable, but stops after a round
-    /// in which all of them reject the connection.
-    async fn try_nodes(&self, call: &EncodedCall) -> Result<(&Node, Reply), Failure> {
+    /// in which all of them reject the connection. Sets `may_be_applied` if a node may have run the call.
+    pub(super) async fn try_nodes(
+        &self,
+        call: &EncodedCall,
+        may_be_applied: &mut bool,
+    ) -> Result<(&Node, Reply), Failure> {
         let repeat = call.method.repeat;
         let deadline = Instant::now() + self.timeout;
         let mut pause = FIRST_PAUSE;
         let mut connect_timeout = FIRST_CONNECT_TIMEOUT;
         let mut last_error = None;
-        let mut may_be_applied = false;
+        let addressed = self.fallback.addressed.as_ref();
+
+        // A last round without time for a response would leave the outcome unknown, and so prevent the fallback.
+        let round_time_min = if self.may_fall_back(call) {
+            self.timeout / 10
+        } else {
+            Duration::ZERO
+        };
 
         loop {
             let mut round = Round::default();
@@ -72,10 +75,17 @@ impl Connection {
                 // use it all.
                 let more = index + 1 < self.nodes.len() && repeat != Repeat::Unsafe;
                 let share = if more { left / 2 } else { left };
-                match node.attempt(share, connect_timeout, call).await {
+                match node.attempt(share, connect_timeout, call, addressed).await {
                     Ok(reply) => return Ok((node, reply)),
                     Err(Attempt::ErrorResponse(status)) => {
                         let failure = call.failure(&status, &node.url);
+                        *may_be_applied |= status.code() != Code::Unavailable && !failure.is_not_served();
+
+                        // All nodes of a stand-in would refuse the call.
+                        if self.is_stand_in() && failure.is_not_served() {
+                            return Err(self.last_response(call, failure, *may_be_applied));
+                        }
+
                         let settled = repeat == Repeat::Unsafe && status.code() != Code::Unavailable;
                         if settled || !is_retryable(&failure) {
                             return Err(failure);
@@ -84,9 +94,9 @@ impl Connection {
                         last_error = Some(failure);
                     }
                     Err(attempt) => {
-                        may_be_applied |= attempt.may_have_happened();
+                        *may_be_applied |= attempt.may_have_happened();
                         round.record(node, attempt);
-                        if may_be_applied && repeat == Repeat::Unsafe {
+                        if *may_be_applied && repeat == Repeat::Unsafe {
                             return Err(self.timed_out(call));
                         }
                     }
@@ -94,14 +104,14 @@ impl Connection {
             }
 
             let all_rejected = !round.worth_retrying && !round.attempts.is_empty();
-            if all_rejected || Instant::now() + pause >= deadline {
+            if all_rejected || Instant::now() + pause + round_time_min >= deadline {
                 return Err(match last_error {
-                    Some(response) if !all_rejected => response,
+                    Some(response) if !all_rejected => self.last_response(call, response, *may_be_applied),
                     _ if all_rejected && (round.certificate_refused || repeat == Repeat::Reads) => {
                         self.unreachable(round)
                     }
                     // The caller needs the request id to repeat a change that a node may have applied.
-                    _ if may_be_applied || round.attempts.is_empty() => self.timed_out(call),
+                    _ if *may_be_applied || round.attempts.is_empty() => self.timed_out(call),
                     _ => self.unreachable(round),
                 });
             }
@@ -110,6 +120,15 @@ impl Connection {
             connect_timeout = (connect_timeout * 2).min(self.timeout);
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
+    }
+
+    /// Returns the failure of a call that ends with `response`. A stand-in's refusal says that nothing has changed, but
+    /// an earlier attempt may have made the change.
+    fn last_response(&self, call: &EncodedCall, response: Failure, may_be_applied: bool) -> Failure {
+        if response.is_not_served() && may_be_applied && call.method.repeat != Repeat::Reads {
+            return self.timed_out(call);
+        }
+        response
     }
 
     fn timed_out(&self, call: &EncodedCall) -> Failure {
@@ -172,6 +191,7 @@ impl Node {
         share: Duration,
         connect_timeout: Duration,
         call: &EncodedCall,
+        addressed: Option<&AsciiMetadataValue>,
     ) -> Result<Reply, Attempt> {
         let started = Instant::now();
         let connecting = self.channel.get_or_try_init(|| async {
@@ -199,8 +219,16 @@ impl Node {
             request.metadata_mut().append(APPROVAL_HEADER, approval.clone());
         }
 
-        match timeout(left, call.send(channel, request)).await {
+        let addressed = if self.is_signed { None } else { addressed };
+        match timeout(left, call.send(channel, request, addressed)).await {
             Ok(Ok(reply)) => Ok(reply),
+            Ok(Err(status)) if addressed.is_some() && status.code() == Code::Unimplemented => {
+                Err(Attempt::NotSent {
+                    reason: "the node cannot stand in for this call; upgrade it to release 0.6.0 or later"
+                        .to_owned(),
+                    certificate_refused: false,
+                })
+            }
             Ok(Err(status)) => Err(self.with_earlier_rejection(Attempt::from_status(status))),
             Err(_) => Err(Attempt::TimedOut),
         }

@@ -26,6 +26,9 @@ pub(crate) trait Rpc: Message {
 #[derive(Clone, Copy)]
 pub(crate) struct Method {
     pub(super) path: &'static str,
+    /// The path for a call that addresses another region. Only KMS operations have one. Nodes that would ignore the
+    /// addressed region reject this path.
+    pub(super) addressed_path: Option<&'static str>,
     pub(super) repeat: Repeat,
     /// For a stream, the limit applies to each message.
     pub(super) response_bytes_max: usize,
@@ -36,6 +39,7 @@ impl Method {
     const fn unary(path: &'static str, repeat: Repeat) -> Self {
         Self {
             path,
+            addressed_path: None,
             repeat,
             response_bytes_max: RESPONSE_BYTES_MAX,
             is_streaming: false,
@@ -54,15 +58,27 @@ macro_rules! default_repeat {
     };
 }
 
+macro_rules! addressed_path {
+    ("concord.kms.v1.Kms" $name:ident) => {
+        Some(concat!("/concord.kms.v1.AddressedKms/", stringify!($name)))
+    };
+    ($service:tt $name:ident) => {
+        None
+    };
+}
+
 macro_rules! rpc {
-    ($service:literal $name:ident $kind:ident $request:ty => $response:ty) => {
+    ($service:tt $name:ident $kind:ident $request:ty => $response:ty) => {
         impl Rpc for $request {
             type Response = $response;
 
-            const METHOD: Method = Method::unary(
-                concat!("/", $service, "/", stringify!($name)),
-                default_repeat!($kind),
-            );
+            const METHOD: Method = Method {
+                addressed_path: addressed_path!($service $name),
+                ..Method::unary(
+                    concat!("/", $service, "/", stringify!($name)),
+                    default_repeat!($kind),
+                )
+            };
         }
     };
 }

@@ -89,6 +89,11 @@ fn contexts(topology: &Topology, role: &str) -> anyhow::Result<String> {
             list(Listener::Admin),
             topology.aws_endpoint_of(region)?,
         )?;
+
+        let stand_ins = topology.stand_ins_of(region);
+        if !stand_ins.is_empty() {
+            writeln!(text, "stand_ins = {}", toml::Value::from(stand_ins))?;
+        }
     }
     Ok(text)
 }

@@ -69,7 +69,9 @@ async fn shared_host_reaches_certificates_configurations_and_haproxy() -> anyhow
             assert_contains(folder, file, expected);
         }
     }
-    assert_contains(folder, "operators/bob/kmsctl.toml", "https://kms.test:8443");
+    for expected in ["https://kms.test:8443", "stand_ins = [\"eu-west-1\"]"] {
+        assert_contains(folder, "operators/bob/kmsctl.toml", expected);
+    }
     assert_contains(
         folder,
         "us-east-1/haproxy.cfg",

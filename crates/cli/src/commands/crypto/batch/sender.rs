@@ -21,12 +21,18 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The fewest items that a retry sends, if that many are left.
 const RETRY_ITEMS_MIN: usize = 10;
 
+/// How often a run that uses a stand-in tries the region's own nodes again.
+const RETURN_EVERY: Duration = Duration::from_secs(60);
+
 /// The state that all calls of one run share.
 pub(super) struct Sender {
+    /// The region's nodes, and then those of its stand-ins.
     nodes: Vec<Connection>,
     /// The index of the node that responded last. Calls start there, so that a failed node delays a run only
     /// once. `None` until a node has responded.
     last_node: Cell<Option<usize>>,
+    /// When [`Sender::leave_stand_in`] last ran.
+    returned_at: Cell<Instant>,
     operation: Operation,
     retry_for: Duration,
     /// The time since which no item has received a final outcome. It covers all batches, so that a lasting
@@ -41,6 +47,7 @@ impl Sender {
         Self {
             nodes: connection.split().into_iter().map(|(_, node)| node).collect(),
             last_node: Cell::new(None),
+            returned_at: Cell::new(Instant::now()),
             operation,
             retry_for,
             stalled_since: Cell::new(None),
@@ -103,14 +110,31 @@ impl Sender {
             let needs_pause = cause.is_some();
             self.retry_cause.replace(cause);
             if needs_pause {
+                self.leave_stand_in();
                 back_off(&mut pause).await;
             }
         }
         Ok(())
     }
 
+    /// Starts the next call at the region's own nodes again, which may serve what a stand-in could not.
+    fn leave_stand_in(&self) {
+        self.returned_at.set(Instant::now());
+        if self
+            .last_node
+            .get()
+            .is_some_and(|index| self.nodes[index].is_stand_in())
+        {
+            self.last_node.set(Some(0));
+        }
+    }
+
     /// Calls the nodes in turn, until one is available and has the batch operations.
     async fn call_any_node(&self, items: &[&Item]) -> Result<Vec<Outcome>, Failure> {
+        if self.returned_at.get().elapsed() >= RETURN_EVERY {
+            self.leave_stand_in();
+        }
+
         let first = self.last_node.get().unwrap_or(0);
         let mut failures = Vec::new();
         for index in (first..self.nodes.len()).chain(0..first) {
@@ -122,6 +146,8 @@ impl Sender {
                 Err(failure) if failure.exit_code() == ExitCode::Unavailable || is_unsupported(&failure) => {
                     failures.push(failure);
                 }
+                // The region's own nodes may return before the retries end.
+                Err(failure) if self.nodes[index].is_stand_in() => failures.push(failure),
                 Err(failure) => return Err(failure),
             }
         }
