@@ -128,7 +128,7 @@ impl ExpectedRegion {
             .map(str::to_owned)
             .collect();
         partners.sort();
-        let protected_accounts = if partners.is_empty() {
+        let protected_accounts = if topology.partners_of(name).is_empty() {
             Vec::new()
         } else {
             topology.protected_accounts().to_vec()

@@ -227,7 +227,7 @@ impl Topology {
     }
 
     /// Returns the other regions for which a region stands in, including the retired ones.
-    pub(super) fn partners_of(&self, region: &str) -> Vec<&str> {
+    pub(crate) fn partners_of(&self, region: &str) -> Vec<&str> {
         match &self.stand_in {
             Some(StandIn { regions, .. }) if regions.iter().any(|listed| listed == region) => regions
                 .iter()

@@ -21,6 +21,17 @@ const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
 /// One site and a witness would not be a valid topology, so the witness leaves too.
 const RETIRE: &str = "kmsctl setup apply topology.toml --out prod --retire us-east-1 --retire arbiter";
 
+/// Runs the command `$retire` with its approvals, and kills it after the failover.
+const INTERRUPT: &str = r"
+codes=$(command $retire 2>&1 | sed -n 's/^ *kmsctl approve //p' || true)
+approvals=$(command kmsctl --config people/bob/kmsctl.toml approve -y $codes | grep -o -- '--approval [^ ]*')
+touch interrupted.log
+(exec $retire $approvals >> interrupted.log) &
+until grep -q 'failed over' interrupted.log; do kill -0 $!; sleep 0.1; done
+kill $! || true
+wait $! || true
+";
+
 const ROLE: &str = "arn:aws:iam::111122223333:role/app";
 
 /// The attempts that the AWS SDKs make by default.
@@ -161,6 +172,7 @@ async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<(
         listed.contains(&format!("{imported} (no other copy)")) && listed.contains("--retire us-east-1"),
         "{listed}"
     );
+    ensure!(!listed.contains("unprotect"), "{listed}");
 
     let refused = installation.refusal(RETIRE).await?;
     ensure!(
@@ -176,11 +188,11 @@ async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<(
     let council = installation.run("kmsctl -o json council status").await?;
     ensure!(council.contains(r#""Resolution": 1,"#), "{council}");
 
-    // This run times out while the site is handing over, or finishes. The next one continues in either case.
     installation
-        .run(&format!("{RETIRE} --accept-loss --wait 1s || true"))
+        .run(&format!("retire='{RETIRE} --accept-loss'{INTERRUPT}"))
         .await?;
     installation.run(&format!("{RETIRE} --accept-loss")).await?;
+
     let repeated = installation.run(RETIRE).await?;
     ensure!(repeated.contains("us-east-1 is already retired"), "{repeated}");
     Ok(())
@@ -209,11 +221,11 @@ async fn retiring_a_running_site_fails_no_call_of_a_protected_key() -> anyhow::R
         base + 30
     );
     installation.write_topology(&leaving)?;
-    installation.run(SETUP).await?;
+    installation.run(&format!("{SETUP}; mkdir people")).await?;
     let out = installation.scratch.path().join("prod");
     installation.nodes.start_all(&binaries()?, &out)?;
     installation
-        .run(&format!("mkdir people; {APPLY}; cp -Rp people/alice before"))
+        .run(&format!("{APPLY}; cp -Rp people/alice before"))
         .await?;
     installation.start_haproxy("haproxy-before.log")?;
 

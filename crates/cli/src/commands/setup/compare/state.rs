@@ -109,7 +109,8 @@ fn protection(region: &Region<'_>, health: &NodeHealth) -> Vec<Difference> {
 
     let mut differences = Vec::new();
     for account in listed {
-        if health.protected_accounts.get(account) != Some(&partners) {
+        // If all partners are retired, there is no site to copy to.
+        if !partners.is_empty() && health.protected_accounts.get(account) != Some(&partners) {
             let message = format!("{name} does not protect account {account} at {partners}.");
             let difference = Difference::call(Call::Protect(account.clone()), message);
             differences.push(difference.with_own_problem_if(health.protection_problem.is_some()));
