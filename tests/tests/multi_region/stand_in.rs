@@ -15,6 +15,7 @@ use kms_harness::restore::{plan_first, restore_on};
 use kms_harness::summary::skipped;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
+use kms_proto::kms::v1::GenerateRandomRequest;
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -143,6 +144,15 @@ async fn fenced_region_fails_its_probe_and_lets_callers_retry() -> anyhow::Resul
         sent_at.elapsed() >= Duration::from_secs(2),
         "the error left a balancer no time"
     );
+
+    // No balancer keeps gRPC callers away, so the node itself refuses to stand in.
+    let mut request = tonic::Request::new(GenerateRandomRequest::default());
+    request.metadata_mut().insert("concord-region", STAND_IN.parse()?);
+    let status = any_kms(&cluster, ADDRESSED)?
+        .generate_random(request)
+        .await
+        .unwrap_err();
+    assert!(status.message().contains("cannot stand in for"), "{status:?}");
 
     cluster.kmsctl(&["--context", ADDRESSED, "region", "unfence", "--yes"])?;
     until("/readyz/keys to succeed", SETTLED, || async {
