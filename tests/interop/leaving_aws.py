@@ -360,11 +360,15 @@ def vault_unseals_and_accepts_its_recovery_key():
 
 
 def missing_section_warns_without_a_pause():
+    # The guide's commands have paused only one region, but the other has read through for its replica.
+    await_warning(
+        f"[[previous_kms]] is missing for account {ACCOUNT} in {EU}, although"
+    )
+    run(f"kmsctl -c {EU} migrate pause {ACCOUNT}")
     await_clear_status()
+
     expect(decrypt(old("secret")), INVALID)
     await_warning("has needed the previous KMS while reading through is paused")
-    run(f"kmsctl migrate resume {ACCOUNT}")
-    await_warning("has read through in the last 35 days")
 
 
 def pause_needs_no_approval_and_names_a_missing_stand_in():
