@@ -104,9 +104,9 @@ pub(crate) fn examine_grant<'a>(
     }
 
     if is_unused(state, key, grant.id) {
-        if from != owner && *from != copy.epoch.region && state.loss(owner).is_none() {
+        if from != owner && state.generation() == 0 {
             return Err(format!(
-                "only {owner} can add grants to the key, because it was never lost"
+                "only {owner} can add grants to the key before a failover"
             ));
         }
         if state.grant_count_on(&key.name) >= MERGED_GRANTS_PER_KEY_MAX {
