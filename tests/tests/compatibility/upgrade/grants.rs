@@ -45,7 +45,7 @@ async fn grants_reach_a_partner_of_release_5ec3c94d_after_its_upgrade() -> anyho
         ensure!(replication["Peers"][0]["OutboxDepth"] == 0, "{replication}");
         Ok(())
     };
-    until("an empty outbox", SETTLED, || has_settled("grants")).await?;
+    until("an empty outbox", SETTLED, || has_settled("at risk: grants")).await?;
 
     restart_with_binary(&cluster, &west, &cluster.binaries().kmsd).await?;
     cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;

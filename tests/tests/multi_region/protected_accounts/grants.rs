@@ -160,7 +160,7 @@ async fn grantee_loses_no_call_and_revocations_survive_the_failback() -> anyhow:
             OWNER,
             "DescribeKey",
             on(&kept.key),
-            r#""OutageProtection":"grants""#,
+            r#""OutageProtection":"at risk: grants""#,
         )
         .await?;
     sites.cluster.passed();
