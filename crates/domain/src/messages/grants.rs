@@ -10,6 +10,7 @@ use crate::model::multi_region::{
 use crate::model::rows::PeerRegion;
 use crate::multi_region::addresses::address_problem;
 use crate::multi_region::grants::is_unused;
+use crate::state::LossStatus;
 use crate::state::copies::is_known_to_hold;
 
 /// Both sides of a failover can fill a key's quota, and their grants are then merged.
@@ -104,6 +105,9 @@ pub(crate) fn examine_grant<'a>(
     }
 
     if is_unused(state, key, grant.id) {
+        if state.loss_status(from) == LossStatus::Dismissed {
+            return Err(format!("the council has dismissed {from}"));
+        }
         if from != owner && state.generation() == 0 {
             return Err(format!(
                 "only {owner} can add grants to the key before a failover"

@@ -71,9 +71,9 @@ impl State {
     /// Whether one of `partners` may have other grants on a key than this region. The list may include this region.
     pub(super) fn has_uncopied_grants(&self, key: &Key, partners: &[RegionName]) -> bool {
         let has_grants = self.grant_count_on(&key.name) > 0;
-        if key.owner().is_none() {
+        let Some(owner) = key.owner() else {
             return has_grants;
-        }
+        };
 
         let is_behind = |partner: &RegionName| {
             if self.shares_grants_with(partner) {
@@ -82,7 +82,8 @@ impl State {
                 has_grants
             }
         };
-        !self.is_partner_copy(key) && self.without_own(partners).any(is_behind)
+        let is_reported_here = !self.is_partner_copy(key) || self.is_retired(owner);
+        is_reported_here && self.without_own(partners).any(is_behind)
     }
 
     /// Counts the keys for which [`State::has_uncopied_grants`] holds. It examines all keys with grants only

@@ -73,8 +73,9 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
 /// peer's upgrade.
 async fn follow_peer_levels(shared: &Shared) {
     let state = shared.region.state();
-    let has_protected_keys = state.protected_key_regions().next().is_some();
-    if !shared.region.leads() || !state.has_level(SHARED_GRANTS_LEVEL) || !has_protected_keys {
+    let has_protection =
+        state.protected_accounts().next().is_some() || state.protected_key_regions().next().is_some();
+    if !shared.region.leads() || !state.has_level(SHARED_GRANTS_LEVEL) || !has_protection {
         return;
     }
 
@@ -109,11 +110,13 @@ fn may_convert(shared: &Shared, state: &State) -> bool {
     })
 }
 
+/// Grants do not count, because they are shipped last and may be waiting for this task.
 fn has_backlog(shared: &Shared) -> bool {
     let state = shared.region.state();
     state.sites().any(|peer| {
         let mut records = state
             .outbox_of(&peer.name, None)
+            .take_while(|row| row.record.key_of_grants().is_none())
             .filter(|row| row.refusal.is_none());
         shared.heartbeats.client_of(&peer.name).is_some() && records.nth(BACKLOG_RECORDS_MAX).is_some()
     })

@@ -7,6 +7,7 @@ use crate::model::key::Key;
 use crate::model::rows::Row;
 use crate::multi_region::grants::{has_shared_grants, is_unused, next_id};
 use crate::rules::keys::replace_key;
+use crate::state::CopyStatus;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 use std::sync::Arc;
 
@@ -52,15 +53,26 @@ pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
     Ok((Reply::GrantCreated { id }, changes))
 }
 
-/// Checks that this region owns a protected key, or has taken it over.
+/// Checks that this region manages a protected key. A returning owner does not, because it may still lack the
+/// revocations that would deny the caller.
 fn check_manages(state: &State, key: &Key) -> Result<(), KmsError> {
-    if state.is_partner_copy(key) && !state.is_active_primary(key) {
-        return Err(KmsError::UnsupportedOperation(format!(
-            "this region has not taken over key {}, so it cannot create grants on it; try again later",
-            key.name.key_id
-        )));
+    let Some(copy) = key.multi_region.as_deref() else {
+        return Ok(());
+    };
+    let id = key.name.key_id;
+    let primary = &copy.epoch.region;
+
+    match state.copy_status(copy) {
+        CopyStatus::Primary => Ok(()),
+        // A primary below the feature level has no grants, so they stay with the owner.
+        CopyStatus::Replica if !state.is_partner_copy(key) && !state.shares_grants_with(primary) => Ok(()),
+        CopyStatus::Replica => Err(KmsError::UnsupportedOperation(format!(
+            "{primary} manages key {id}, so create the grant there"
+        ))),
+        _ => Err(KmsError::DependencyTimeout(format!(
+            "the management of key {id} is moving to another region; try again"
+        ))),
     }
-    Ok(())
 }
 
 pub(super) fn check(grant: &Grant) -> Result<(), KmsError> {

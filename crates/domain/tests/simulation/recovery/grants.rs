@@ -77,6 +77,11 @@ fn returning_owner_keeps_only_the_grants_from_before_its_loss() {
     let of_successor = world.create_grant(PARTNER, key).unwrap();
     world.end_grant(PARTNER, key, second).unwrap();
 
+    // The owner knows of its loss now, but not of the successor's revocations.
+    world.heal(NetworkQuality::RELIABLE);
+    world.learn_resolution(OWNER);
+    world.create_grant(OWNER, key).unwrap_err();
+
     fail_back(&mut world);
     assert_both_have(&world, key, &[unsent, of_successor]);
     assert!(!reports_gap(&world, key));
