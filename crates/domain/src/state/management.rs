@@ -1,7 +1,7 @@
 //! Which site manages a region, and the keys and aliases that the region's callers see there.
 //!
 //! A region is a name in an ARN. Normally the site of that name manages it. From a failover to the failback its
-//! successor does, and after a dismissal the successor does so for good.
+//! successor does, and after a dismissal the successor does so permanently.
 
 use super::copies::is_known_to_hold;
 use super::{LossStatus, State};

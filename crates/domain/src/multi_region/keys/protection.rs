@@ -196,7 +196,7 @@ pub(crate) fn not_managed_here(key: &Key, arn: KeyArn) -> KmsError {
         Some((owner, copy)) if key.is_replica() => {
             let primary = &copy.epoch.region;
             KmsError::UnsupportedOperation(format!(
-                "{arn} has failed over to {primary}. Make this change there, or after `kmsctl -c {primary} disaster \
+                "{arn} has failed over to {primary}. Make this change through the AWS API, or after `kmsctl -c {primary} disaster \
                  give-back {owner}`."
             ))
         }
@@ -214,7 +214,7 @@ pub(crate) fn has_outdated_failback(state: &State, key: &Key) -> bool {
 }
 
 /// Updates a key that [`has_outdated_failback`]. Once its owner is dismissed, this site deletes it on schedule, so a
-/// waiting period starts anew.
+/// waiting period starts again.
 pub(crate) fn update_failback(state: &State, key: &mut Key) {
     let is_dismissed = state.has_dismissed_owner(key);
     let lost_home = if is_dismissed { None } else { key.owner().cloned() };
