@@ -1,4 +1,4 @@
-//! The successor manages the lost region's protected account, until a site of that name is back, or for good.
+//! The successor manages the lost region's protected account, until a site of that name is back, or permanently.
 
 use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, on};
 use anyhow::{Context, ensure};
