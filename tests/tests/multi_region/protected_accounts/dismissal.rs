@@ -1,6 +1,6 @@
 //! Dismissing a site that still runs.
 
-use super::{LOST, OWNER, PARTNER, STAND_IN, SUCCESSOR, Sites, WITNESS, encrypt};
+use super::{LOST, OWNER, PARTNER, STAND_IN, SUCCESSOR, Sites, WITNESS, encrypt, on};
 use kms_harness::calls::reported;
 use serde_json::json;
 
@@ -44,16 +44,12 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
         .await?;
     assert_refused(&sites, &dismiss(SUCCESSOR), "1 key would be lost");
 
-    // A copy that lacks its material does not replace the site's.
-    let shared = json!({"Origin": "EXTERNAL", "MultiRegion": true});
-    let shared = sites.create_key(PARTNER, "alias/shared", shared).await?;
-    sites
-        .call(
-            PARTNER,
-            "ReplicateKey",
-            json!({"KeyId": shared, "ReplicaRegion": LOST}),
-        )
+    // A copy that awaits its deletion does not replace the site's.
+    let shared = sites
+        .create_key(PARTNER, "alias/shared", json!({"MultiRegion": true}))
         .await?;
+    sites.kmsctl(&format!("-c {SUCCESSOR} replicate {shared} {LOST} --wait"))?;
+    sites.call(PARTNER, "ScheduleKeyDeletion", on(&shared)).await?;
     assert_refused(&sites, &dismiss(SUCCESSOR), "2 keys would be lost");
 
     sites
