@@ -61,7 +61,7 @@ impl AwsApi {
             signed,
             origin: &origin,
         };
-        router.run(auth, incoming).await
+        Box::pin(router.run(auth, incoming)).await
     }
 
     /// Whether this node runs the cryptographic operations that `sender` forwards.
