@@ -3,11 +3,15 @@
 use super::failover::{promote, run_rounds};
 use super::protected_keys::{fail_back, installation, pass_a_month, restore};
 use super::restored_together::delete;
+use super::successors::dismiss_owner;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
+use kms_domain::Command;
 use kms_domain::feature_level::{PROTECTION_LEVEL, SHARED_GRANTS_LEVEL};
+use kms_domain::model::grant::Grant;
 use kms_domain::model::key::KeyName;
+use kms_domain::model::multi_region::{GrantRecord, GrantShipment};
 use kms_domain::state::Gap;
 use kms_domain::vocabulary::GrantId;
 use std::collections::BTreeSet;
@@ -201,4 +205,42 @@ fn existing_grants_are_copied_once_both_sites_are_upgraded() {
     world.converge();
     assert_both_have(&world, key, &[kept, newer]);
     assert!(!reports_gap(&world, key));
+}
+
+#[test]
+fn successor_of_a_retired_owner_refuses_its_grants_and_reports_gaps() {
+    let mut world = installation(1, 3, None);
+    for here in 0..3 {
+        world.protect(here, true).unwrap();
+    }
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    let kept = world.create_grant(OWNER, key).unwrap();
+    world.converge();
+    promote(&mut world, OWNER, [1, 2]);
+    dismiss_owner(&mut world);
+
+    let owner = world.regions[OWNER].name.clone();
+    let successor = &world.regions[PARTNER];
+    let grant = Grant {
+        id: GrantId([7; 32]),
+        ..Grant::clone(successor.state.grant(&key, &kept).unwrap())
+    };
+    let shipment = GrantShipment {
+        from: owner.clone(),
+        from_incarnation: world.regions[OWNER].region().incarnation,
+        to: successor.name.clone(),
+        generation: successor.state.generation(),
+        record: GrantRecord::Live(Box::new(grant)),
+    };
+    world
+        .propose_now(PARTNER, Command::AcceptGrant(Box::new(shipment)))
+        .unwrap();
+    assert_eq!(live(&world, PARTNER, key), [kept].into());
+
+    world.propose_now(PARTNER, Command::UnpairRegion(owner)).unwrap();
+    world.create_grant(PARTNER, key).unwrap();
+    let gaps = world.regions[PARTNER]
+        .state
+        .gaps(&[world.regions[2].name.clone()]);
+    assert_eq!(gaps.get(&Gap::Grants), Some(&1));
 }

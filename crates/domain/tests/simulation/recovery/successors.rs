@@ -41,7 +41,7 @@ fn pass_days(world: &mut World, days: u64) {
 }
 
 /// Has the other regions dismiss the lost owner.
-fn dismiss_owner(world: &mut World) {
+pub(super) fn dismiss_owner(world: &mut World) {
     let name = world.regions[OWNER].name.clone();
     world.resolve(&Vec::from_iter(1..world.regions.len()), Vec::new());
     let members = &mut world.resolutions.last_mut().unwrap().motion.members;
