@@ -357,6 +357,17 @@ impl<'a> Authorizer<'a> {
     ) -> Result<AuthorizedKey, OperationError> {
         let key = self.key(member, text, KeyForms::IdOrArn)?;
 
+        if let Some(addressed) = &self.context.addressed_region
+            && self
+                .state
+                .names_key_without_copy(addressed, self.call.account(), alias)
+        {
+            return Err(KmsError::AlreadyExists(format!(
+                "{alias} names a key that exists only in {addressed}'s own site."
+            ))
+            .into());
+        }
+
         // A stand-in stores the aliases of linked keys among its own, and those of protected keys apart from them.
         if key.row().owner().is_none() && !self.protected_keys_named(alias).is_empty() {
             return Err(KmsError::AlreadyExists(format!(

@@ -1,5 +1,5 @@
-//! Copies of the aliases that stand-in partners have for multi-Region keys. A stand-in accepts an alias that names the
-//! same key in both regions.
+//! Copies of the aliases that stand-in partners have for multi-Region and unprotected keys. A stand-in accepts an alias
+//! that names the same key in both regions, and gives none of the other names to a key.
 
 use crate::vocabulary::{AccountId, AliasName, KeyId, RegionName};
 

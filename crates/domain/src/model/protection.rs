@@ -2,7 +2,8 @@
 
 use super::command::CreateKey;
 use super::key::{Alias, Deletion, Key, KeyName};
-use crate::vocabulary::{AccountId, AliasName, KeyOrigin, RegionName};
+use super::peer_aliases::PeerAlias;
+use crate::vocabulary::{AccountId, AliasName, KeyOrigin, RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -55,7 +56,19 @@ impl Alias {
         })
     }
 
-    /// Whether the alias is not from [`Alias::without_row`]. The revisions of rows start at 1.
+    /// Describes an alias of another region whose key is not here either. Its dates are unknown, and zero.
+    pub(crate) fn without_key(reported: &PeerAlias) -> Arc<Self> {
+        Arc::new(Self {
+            account: reported.account,
+            alias: reported.alias.clone(),
+            key_id: reported.key_id,
+            creation_date: Timestamp::default(),
+            last_updated_date: Timestamp::default(),
+            revision: 0,
+        })
+    }
+
+    /// Whether this region has a row for the alias. The revisions of rows start at 1.
     pub(crate) const fn is_stored(&self) -> bool {
         self.revision > 0
     }

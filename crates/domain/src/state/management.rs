@@ -131,7 +131,10 @@ impl State {
             .take_while(move |row| row.region == *region && row.account == account)
             .filter_map(move |row| {
                 let key_id = row.key_id;
-                let key = self.key(&KeyName { account, key_id })?;
+                let Some(key) = self.key(&KeyName { account, key_id }) else {
+                    let is_in_use = self.names_key_without_copy(region, account, &row.alias);
+                    return is_in_use.then(|| Alias::without_key(row));
+                };
                 let is_unlinked = has_copy_in(key, region) && key.link_in_force().is_none();
                 is_unlinked.then(|| Alias::without_row(key, &row.alias))
             });
@@ -141,6 +144,17 @@ impl State {
             .merge_by(linked.cloned(), is_ordered)
             .merge_by(reported, is_ordered)
             .dedup_by(|one, other| one.alias == other.alias)
+    }
+
+    /// Whether `region` last reported this alias for a key that has no copy here. The name stays taken unless the region's
+    /// site is dismissed, or else a caller could draw that key's users to another key.
+    pub fn names_key_without_copy(&self, region: &RegionName, account: AccountId, alias: &AliasName) -> bool {
+        let Some(row) = self.peer_aliases.get(&(region.clone(), account, alias.clone())) else {
+            return false;
+        };
+        let key_id = row.key_id;
+
+        self.key(&KeyName { account, key_id }).is_none() && self.loss_status(region) != LossStatus::Dismissed
     }
 
     /// This site's copy of a linked multi-Region key that `region` has too.

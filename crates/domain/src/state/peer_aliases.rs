@@ -1,34 +1,63 @@
 //! Queries about the aliases that stand-in partners copy from each other.
 
-use crate::model::key::Alias;
+use crate::model::key::{Alias, Key, KeyName};
 use crate::model::peer_aliases::PeerAlias;
-use crate::vocabulary::{AccountId, AliasName, RegionName};
+use crate::vocabulary::{AccountId, AliasName, KeyId, RegionName};
 use crate::{Row, State};
 use imbl::OrdMap;
 use std::ops::Bound;
 
-/// The checksums of this region's shared aliases, under `None`, and of its copies from each partner.
+/// The checksums from which [`State::aliases_checksum`] is derived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct AliasChecksums(OrdMap<Option<RegionName>, u64>);
+pub(crate) struct AliasChecksums(OrdMap<AliasSet, u64>);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum AliasSet {
+    /// All of this region's alias rows.
+    Own,
+    /// The aliases that travel in the records of this owner's protected keys.
+    InRecords(RegionName),
+    /// The copies of this partner's aliases.
+    Copied(RegionName),
+}
 
 impl AliasChecksums {
     /// Adds a row, or removes it again.
     pub(super) fn toggle(&mut self, row: &Row) {
-        let (region, text) = match row {
-            Row::Alias(row) if row.key_id.is_multi_region() => {
-                (None, format!("{}{}{}", row.account, row.alias, row.key_id))
+        match row {
+            Row::Alias(row) => self.toggle_alias(AliasSet::Own, row.account, &row.alias, row.key_id),
+            Row::PeerAlias(row) => {
+                let set = AliasSet::Copied(row.region.clone());
+                self.toggle_alias(set, row.account, &row.alias, row.key_id);
             }
-            Row::PeerAlias(row) => (
-                Some(row.region.clone()),
-                format!("{}{}{}", row.account, row.alias, row.key_id),
-            ),
-            _ => return,
-        };
-        let checksum = self.0.remove(&region).unwrap_or(0) ^ checksum_of(&text);
-        if checksum != 0 {
-            self.0.insert(region, checksum);
+            Row::Key(key) if has_aliases_in_record(key) => {
+                let Some((owner, link)) = key.owner().zip(key.link()) else {
+                    return;
+                };
+                for alias in &link.aliases {
+                    let set = AliasSet::InRecords(owner.clone());
+                    self.toggle_alias(set, key.name.account, alias, key.name.key_id);
+                }
+            }
+            _ => {}
         }
     }
+
+    fn toggle_alias(&mut self, set: AliasSet, account: AccountId, alias: &AliasName, key_id: KeyId) {
+        let checksum = self.0.remove(&set).unwrap_or(0) ^ checksum_of(&format!("{account}{alias}{key_id}"));
+        if checksum != 0 {
+            self.0.insert(set, checksum);
+        }
+    }
+
+    fn of(&self, set: &AliasSet) -> u64 {
+        self.0.get(set).copied().unwrap_or(0)
+    }
+}
+
+/// Whether the key is protected and has another copy, which receives its aliases anyway.
+fn has_aliases_in_record(key: &Key) -> bool {
+    key.owner().is_some() && key.multi_region.iter().any(|copy| !copy.replicas.is_empty())
 }
 
 /// FNV-1a, which is the same in every release.
@@ -41,21 +70,29 @@ pub(super) fn checksum_of(text: &str) -> u64 {
 impl State {
     /// The checksum of [`State::peer_aliases`], or without a partner that of [`State::shared_aliases`].
     pub fn aliases_checksum(&self, partner: Option<&RegionName>) -> u64 {
-        self.derived
-            .alias_checksums
-            .0
-            .get(&partner.cloned())
-            .copied()
-            .unwrap_or(0)
+        let checksums = &self.derived.alias_checksums;
+        if let Some(partner) = partner {
+            return checksums.of(&AliasSet::Copied(partner.clone()));
+        }
+
+        let in_records = self
+            .region()
+            .map_or(0, |own| checksums.of(&AliasSet::InRecords(own.name.clone())));
+        checksums.of(&AliasSet::Own) ^ in_records
     }
 
-    /// This region's aliases of multi-Region keys, in order.
+    /// The aliases that this region reports to its partners, in order: all except those of copied protected keys.
     pub fn shared_aliases(&self, after: Option<(AccountId, AliasName)>) -> impl Iterator<Item = &Alias> {
         let rows = self
             .aliases
             .range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        rows.map(|(_, row)| &**row)
-            .filter(|row| row.key_id.is_multi_region())
+        rows.map(|(_, row)| &**row).filter(|row| {
+            let name = KeyName {
+                account: row.account,
+                key_id: row.key_id,
+            };
+            !self.key(&name).is_some_and(|key| has_aliases_in_record(key))
+        })
     }
 
     /// The copies of a partner's aliases.

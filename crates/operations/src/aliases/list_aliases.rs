@@ -2,7 +2,7 @@
 
 use kms_domain::KmsError;
 use kms_domain::model::key::Alias;
-use kms_domain::vocabulary::{AliasArn, AliasName, RegionName};
+use kms_domain::vocabulary::{AliasArn, AliasName, RegionName, Timestamp};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
 use kms_service::authorization::region_of;
@@ -82,11 +82,14 @@ fn entry(alias: &Alias, region: &RegionName) -> v1::AliasListEntry {
         account: alias.account,
         alias: alias.alias.clone(),
     };
+    // A successor does not know the dates of an unprotected key's alias.
+    let date = |date: Timestamp| (date != Timestamp::default()).then(|| timestamp(date));
+
     v1::AliasListEntry {
         alias_name: alias.alias.to_string(),
         alias_arn: arn.to_string(),
         target_key_id: Some(alias.key_id.to_string()),
-        creation_date: Some(timestamp(alias.creation_date)),
-        last_updated_date: Some(timestamp(alias.last_updated_date)),
+        creation_date: date(alias.creation_date),
+        last_updated_date: date(alias.last_updated_date),
     }
 }

@@ -1,4 +1,4 @@
-//! Copies the stand-in partners' aliases of multi-Region keys whenever a heartbeat shows another checksum.
+//! Copies the stand-in partners' aliases of multi-Region and unprotected keys whenever a heartbeat shows another checksum.
 
 use super::Shared;
 use super::connection::call_promptly;

@@ -111,16 +111,27 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
     let old = sites.create_used_key(OWNER, "alias/old").await?;
     let doomed = sites.create_used_key(OWNER, "alias/doomed").await?.arn;
     let own = sites.create_key(PARTNER, "alias/new", json!({})).await?;
+    let imported = sites
+        .create_key(OWNER, "alias/imported", json!({"Origin": "EXTERNAL"}))
+        .await?;
     let shared = sites
         .create_key(OWNER, "alias/shared", json!({"MultiRegion": true}))
         .await?;
     sites.kmsctl(&format!("-c {LOST} replicate {shared} {SUCCESSOR} --wait"))?;
-    sites
-        .prints(&format!("-c {LOST} replication link {shared} --yes"), "")
-        .await?;
+
+    // The alias of an unlinked key works only once the partner has copied the owner's aliases.
+    let alias = json!({"AliasName": "alias/shared", "TargetKeyId": shared.replace(LOST, SUCCESSOR)});
+    sites.call(PARTNER, "CreateAlias", alias).await?;
     sites
         .expect(STAND_IN, "Encrypt", encrypt("alias/shared"), &shared)
         .await?;
+    sites
+        .prints(&format!("-c {LOST} replication link {shared} --yes"), "")
+        .await?;
+
+    // This returns once the partner has the linked record.
+    let tag = json!({"KeyId": shared, "Tags": [{"TagKey": "app", "TagValue": "orders"}]});
+    sites.expect(OWNER, "TagResource", tag, "{}").await?;
 
     sites.fail_over().await?;
     let new = sites.create_used_key(STAND_IN, "alias/new").await?;
@@ -136,10 +147,10 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
             .await?;
     }
 
-    let keys = sites.list(STAND_IN, "Keys", "KeyArn").await?;
+    let mut keys = sites.list(STAND_IN, "Keys", "KeyArn").await?;
     assert_eq!(keys, arns(&[&old.arn, &doomed, &new.arn, &shared]));
     let aliases = sites.list(STAND_IN, "Aliases", "AliasArn").await?;
-    let names = ["moved", "new", "old", "shared"];
+    let names = ["imported", "moved", "new", "old", "shared"];
     let expected = names.map(|name| format!("arn:aws:kms:{LOST}:{ACCOUNT}:alias/{name}"));
     assert_eq!(aliases, BTreeSet::from(expected));
     sites
@@ -159,6 +170,7 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
     }
 
     sites.fail_back().await?;
+    keys.insert(imported);
     assert_eq!(sites.list(OWNER, "Keys", "KeyArn").await?, keys);
     assert_eq!(sites.list(OWNER, "Aliases", "AliasArn").await?, aliases);
     sites
@@ -180,7 +192,17 @@ async fn change_aliases(sites: &Sites, old: &str, new: &str, shared: &str) -> an
     );
 
     let taken = json!({"AliasName": "alias/shared", "TargetKeyId": new});
-    for request in [moved(old), moved(shared), taken] {
+    let unprotected = |key: &str| json!({"AliasName": "alias/imported", "TargetKeyId": key});
+    sites
+        .expect(STAND_IN, "UpdateAlias", unprotected(new), "AlreadyExists")
+        .await?;
+    for request in [
+        moved(old),
+        moved(shared),
+        taken,
+        unprotected(new),
+        unprotected(shared),
+    ] {
         sites
             .expect(STAND_IN, "CreateAlias", request, "AlreadyExists")
             .await?;

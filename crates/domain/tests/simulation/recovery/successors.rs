@@ -10,8 +10,9 @@ use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use kms_domain::model::command::{ProtectedAccount, SetAlias};
 use kms_domain::model::key::KeyName;
+use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::vocabulary::time::DAY_MS;
-use kms_domain::vocabulary::{AliasName, KeyReference};
+use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_domain::{Command, KeyState, KmsError};
 
 const OWNER: usize = 0;
@@ -100,6 +101,57 @@ fn successor_keeps_the_owners_aliases_apart_from_its_own() {
     assert_eq!(named(&deleting, OWNER), None);
     let kept = deleting.regions[SUCCESSOR].state.alias(own.account, &alias());
     assert_eq!(kept.map(|row| row.key_id), Some(own.key_id));
+}
+
+#[test]
+fn alias_of_an_unprotected_key_stays_taken_until_the_dismissal() {
+    let (mut world, protected, _) = protected();
+    let Command::CreateKey(mut create) = world.create_imported_key(OWNER) else {
+        unreachable!("create_imported_key returns CreateKey");
+    };
+    create.name.key_id = KeyId::uuid(create.name.key_id.bytes);
+    create.multi_region = None;
+    let imported = create.name;
+    let other = SetAlias {
+        alias: "alias/other".parse().unwrap(),
+        key: protected,
+    };
+    for command in [
+        Command::CreateKey(create),
+        Command::CreateAlias(set_alias(imported)),
+        Command::CreateAlias(other),
+    ] {
+        world.propose_now(OWNER, command).unwrap();
+    }
+    world.converge();
+
+    // The partner's leader copies what the owner reports, until their checksums are equal.
+    let owner = world.regions[OWNER].state.clone();
+    let region = world.regions[OWNER].name.clone();
+    let aliases = Vec::from_iter(owner.shared_aliases(None).map(|row| PeerAlias {
+        region: region.clone(),
+        account: row.account,
+        alias: row.alias.clone(),
+        key_id: row.key_id,
+    }));
+    assert_eq!(aliases.len(), 1);
+    let copy = CopyPeerAliases {
+        aliases,
+        removes: false,
+    };
+    world
+        .propose_now(SUCCESSOR, Command::CopyPeerAliases(copy))
+        .unwrap();
+    let copied = world.regions[SUCCESSOR].state.aliases_checksum(Some(&region));
+    assert_eq!(copied, owner.aliases_checksum(None));
+
+    promote(&mut world, OWNER, [1, 2]);
+    let take = Command::CreateAlias(set_alias(protected));
+    let refused = world.propose_now(SUCCESSOR, take.clone());
+    assert!(matches!(refused, Err(KmsError::AlreadyExists(_))), "{refused:?}");
+
+    dismiss_owner(&mut world);
+    world.propose_now(SUCCESSOR, take).unwrap();
 }
 
 #[test]
