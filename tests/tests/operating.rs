@@ -1,6 +1,6 @@
 //! Installing, setting up and monitoring a cluster.
 
-pub(crate) mod dev_server;
+mod dev_server;
 mod kmip;
 mod logging;
 mod monitoring;

@@ -53,6 +53,8 @@ pub mod canaries;
 pub mod continuous_backup;
 pub mod crypto_calls;
 pub mod deleted_keys;
+#[cfg(feature = "aws-sdk")]
+pub mod dev_server;
 pub mod disk_filling;
 pub mod documented_commands;
 pub mod every_operation;

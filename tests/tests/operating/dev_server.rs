@@ -7,116 +7,15 @@ mod kmip;
 mod options;
 
 use anyhow::Context;
-use aws_credential_types::Credentials;
-use aws_sdk_kms::Client;
-use aws_sdk_kms::config::{BehaviorVersion, Config, Region};
 use aws_sdk_kms::primitives::Blob;
-use kms_harness::calls::SETTLED;
+use kms_harness::dev_server::Dev;
 use kms_harness::ports::PortBlock;
 use kms_harness::scratch::Scratch;
 use kms_harness::test_cluster::binaries;
-use kms_harness::wait::until;
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use std::io::{BufRead, BufReader};
-use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-
-/// A running `kmsd dev`, which is killed on drop.
-pub(crate) struct Dev {
-    child: Child,
-    exports: Vec<(String, String)>,
-}
-
-impl Dev {
-    pub(crate) fn start(ports: &PortBlock, arguments: &[&str]) -> anyhow::Result<Self> {
-        Self::start_with(ports, arguments, Stdio::inherit())
-    }
-
-    fn start_with(ports: &PortBlock, arguments: &[&str], stderr: Stdio) -> anyhow::Result<Self> {
-        Self::start_by(Command::new(binaries()?.kmsd).stderr(stderr), ports, arguments)
-    }
-
-    /// Starts the server and collects its variables until it reports that it is ready.
-    fn start_by(kmsd: &mut Command, ports: &PortBlock, arguments: &[&str]) -> anyhow::Result<Self> {
-        let mut child = kmsd
-            .args(["dev", "--port-base", &ports.base().to_string()])
-            .args(arguments)
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let lines = BufReader::new(child.stdout.take().context("no standard output")?).lines();
-        let mut exports = Vec::new();
-        for line in lines {
-            let line = line?;
-            for word in line.strip_prefix("export ").unwrap_or_default().split(' ') {
-                exports.extend(word.split_once('=').map(|(n, v)| (n.to_owned(), v.to_owned())));
-            }
-            if line.contains("Ctrl-C") {
-                break;
-            }
-        }
-        Ok(Self { child, exports })
-    }
-
-    fn value(&self, name: &str) -> anyhow::Result<&str> {
-        let found = self.exports.iter().find(|(known, _)| known == name);
-        found
-            .map(|(_, value)| value.as_str())
-            .with_context(|| format!("{name} was not printed"))
-    }
-
-    fn client(&self) -> anyhow::Result<Client> {
-        self.client_of(self.value("AWS_REGION")?, self.value("AWS_ENDPOINT_URL_KMS")?)
-    }
-
-    fn client_of(&self, region: &str, endpoint: &str) -> anyhow::Result<Client> {
-        let (id, secret) = (
-            self.value("AWS_ACCESS_KEY_ID")?,
-            self.value("AWS_SECRET_ACCESS_KEY")?,
-        );
-        let config = Config::builder()
-            .behavior_version(BehaviorVersion::latest())
-            .region(Region::new(region.to_owned()))
-            .endpoint_url(endpoint)
-            .credentials_provider(Credentials::from_keys(id, secret, None))
-            .http_client(aws_smithy_http_client::Builder::new().build_http());
-        Ok(Client::from_conf(config.build()))
-    }
-
-    /// Stops the server, and waits until its nodes have exited.
-    pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
-        self.signal(Signal::SIGTERM)?;
-        self.wait_for_exit().await
-    }
-
-    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        Ok(kill(Pid::from_raw(i32::try_from(self.child.id())?), signal)?)
-    }
-
-    /// Waits until the endpoint is closed and the process has exited.
-    async fn wait_for_exit(&mut self) -> anyhow::Result<()> {
-        let address = self.value("AWS_ENDPOINT_URL_KMS")?.replace("http://", "");
-        until("the nodes to exit", SETTLED, || async {
-            anyhow::ensure!(
-                TcpStream::connect(&address).is_err(),
-                "{address} still accepts connections"
-            );
-            Ok(())
-        })
-        .await?;
-        self.child.wait()?;
-        Ok(())
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
+use std::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dev_serves_aws_clients_and_cleans_up_on_exit() -> anyhow::Result<()> {

@@ -5,9 +5,9 @@
 
 use super::workplace::{Runtime, Workplace};
 use super::{PROGRAMS, REGIONS, run_program};
-use crate::operating::dev_server::Dev;
 use anyhow::Context;
 use kms_harness::cluster::Cluster;
+use kms_harness::dev_server::Dev;
 use kms_harness::ports::PortBlock;
 use kms_harness::scratch::Scratch;
 use kms_harness::test_cluster::binaries;
