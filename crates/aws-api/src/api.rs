@@ -76,7 +76,8 @@ struct Arrival<'a> {
     from: SocketAddr,
     /// Whether the client connected over TLS.
     is_secure: bool,
-    /// `None` if the request has been forwarded already, or this node forwards nothing.
+    /// `None` if the request has been forwarded already, or this node forwards nothing. A request for this
+    /// region can still go on to its key's primary.
     forwarder: Option<&'a RegionForwarder>,
     /// The region that has forwarded the request, if any.
     forwarded_by: Option<&'a RegionName>,
@@ -117,8 +118,8 @@ impl AwsApi {
         }
     }
 
-    /// Returns the response to a request. `forwarded` is set if a peer region forwarded the request, which is
-    /// then never forwarded again.
+    /// Returns the response to a request. `forwarded` is set if a peer region forwarded the request. It then
+    /// goes on only if it is addressed to this region, and only to the primary of the key that it changes.
     pub(crate) async fn respond<B>(
         &self,
         request: Request<B>,
