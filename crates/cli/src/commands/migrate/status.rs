@@ -19,7 +19,7 @@ const COLUMNS: &[Column] = &[
     ("CALLER", "/Principal"),
     ("KEY", "/Arn"),
     ("ALIASES", "/Aliases"),
-    ("SERVED BY", "/ServedBy"),
+    ("SERVED BY", "/Region"),
 ];
 
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
@@ -130,7 +130,7 @@ fn attempts_in(listing: &Value) -> Vec<Value> {
                     "Principal": caller["Principal"],
                     "Arn": key_or_account["Arn"],
                     "Aliases": key_or_account["Aliases"],
-                    "ServedBy": listing["Region"],
+                    "Region": listing["Region"],
                 })
             }));
         }
