@@ -245,6 +245,7 @@ def stray_ciphertext_fails_alone():
 
 
 def refused_key_is_reported():
+    await_clear_status()
     with source_in(f"{DENIED} {key_id('vault')}"):
         # A refused ciphertext of another key would do as well. It only saves waiting for the hourly check.
         expect(decrypt(old("vault")), DENIED)

@@ -58,6 +58,7 @@ impl PreviousServices {
     pub fn problem(&self, state: &State) -> Option<String> {
         let waiting = state.awaiting_adoption_count();
         let failure = self.clients.iter().find_map(|client| client.problem());
+        let failure = failure.or_else(|| self.unchecked_keys(state));
         failure.or_else(|| self.unmet_need(state)).or_else(|| {
             (waiting > 0).then(|| {
                 format!(
@@ -65,6 +66,26 @@ impl PreviousServices {
                     kms_text::count(waiting, "replica")
                 )
             })
+        })
+    }
+
+    /// Describes the keys for which neither a dry run nor a recent read has shown that reading through works.
+    fn unchecked_keys(&self, state: &State) -> Option<String> {
+        let now = self.parts.clock.now();
+        self.clients.iter().find_map(|client| {
+            let account = client.account;
+            let mut keys = client.overdue_keys();
+            keys.retain(|&key_id| {
+                let row = state.adoption(&KeyName { account, key_id });
+                row.is_some_and(|row| recent_caller(&row.readers, now).is_none())
+            });
+
+            let example = keys.first()?;
+            Some(format!(
+                "no dry run at the previous KMS of account {client} has confirmed {}, such as {example}; if that \
+                 service lacks dry runs, decrypt one old value of each key",
+                kms_text::count(keys.len(), "key")
+            ))
         })
     }
 

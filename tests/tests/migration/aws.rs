@@ -192,7 +192,7 @@ async fn clients_read_old_data_and_then_need_no_source() -> anyhow::Result<()> {
 
     moving
         .leaving_steps(
-            "only_the_old_private_key_is_imported stray_ciphertext_fails_alone refused_key_is_reported \
+            "only_the_old_private_key_is_imported refused_key_is_reported stray_ciphertext_fails_alone \
              failed_attempts_are_recorded",
         )
         .await?;

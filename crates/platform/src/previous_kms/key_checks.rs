@@ -15,6 +15,10 @@ const SPACING: Duration = Duration::from_millis(500);
 /// The time until an allowed key is checked again, and until any other key is.
 const ALLOWED_INTERVAL: Duration = Duration::from_secs(3_600);
 const OTHER_INTERVAL: Duration = Duration::from_secs(60);
+/// The least time between two checks of a key that refused calls have brought forward.
+const EARLY_INTERVAL: Duration = Duration::from_secs(300);
+/// How long a key may lack a clear result before status reports it.
+const UNCHECKED_FOR_MAX: Duration = Duration::from_secs(300);
 
 /// The result of a key's last check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,13 +51,16 @@ pub(super) struct KeyChecks {
 
 struct Check {
     access: KeyAccess,
+    needed_since: Instant,
     due_at: Instant,
+    /// From this time on, a refused call makes the check due.
+    early_from: Instant,
     /// The value of [`KeyChecks::refused_calls`] when the check began.
     refused_calls: u64,
 }
 
 impl KeyChecks {
-    /// Makes every check due.
+    /// Brings every check forward, as far as [`EARLY_INTERVAL`] allows.
     pub(super) const fn record_refused_call(&mut self) {
         self.refused_calls += 1;
     }
@@ -74,9 +81,27 @@ impl KeyChecks {
         })
     }
 
+    /// Adds a due check for each new key, and forgets the keys that are no longer needed.
+    fn track(&mut self, keys: &BTreeSet<KeyId>) {
+        self.checks.retain(|key_id, _| keys.contains(key_id));
+
+        let now = Instant::now();
+        for &key_id in keys {
+            self.checks.entry(key_id).or_insert(Check {
+                access: KeyAccess::Unchecked,
+                needed_since: now,
+                due_at: now,
+                early_from: now,
+                refused_calls: self.refused_calls,
+            });
+        }
+    }
+
     fn is_due(&self, key_id: KeyId) -> bool {
-        let check = self.checks.get(&key_id);
-        check.is_none_or(|check| check.due_at <= Instant::now() || check.refused_calls != self.refused_calls)
+        let now = Instant::now();
+        self.checks.get(&key_id).is_some_and(|check| {
+            check.due_at <= now || (check.refused_calls != self.refused_calls && check.early_from <= now)
+        })
     }
 }
 
@@ -88,12 +113,18 @@ impl PreviousKms {
         check.map_or(KeyAccess::Unchecked, |check| check.access.clone())
     }
 
+    /// Returns the keys that have had no clear result for too long.
+    pub fn overdue_keys(&self) -> Vec<KeyId> {
+        let health = self.health();
+        let overdue = health.keys.checks.iter().filter(|(_, check)| {
+            check.access == KeyAccess::Unchecked && check.needed_since.elapsed() > UNCHECKED_FOR_MAX
+        });
+        overdue.map(|(key_id, _)| *key_id).collect()
+    }
+
     /// Checks those of `keys` that are due, and forgets all other keys. It stops during an outage.
     pub async fn check_keys(&self, keys: &BTreeSet<KeyId>) {
-        self.health()
-            .keys
-            .checks
-            .retain(|key_id, _| keys.contains(key_id));
+        self.health().keys.track(keys);
 
         for &key_id in keys {
             if self.health().outage.is_some() {
@@ -119,12 +150,16 @@ impl PreviousKms {
             }
         };
 
-        let check = Check {
-            access,
-            due_at: Instant::now() + interval,
-            refused_calls,
-        };
-        self.health().keys.checks.insert(key_id, check);
+        let now = Instant::now();
+        let mut health = self.health();
+        if let Some(check) = health.keys.checks.get_mut(&key_id) {
+            if now < check.due_at {
+                check.early_from = now + EARLY_INTERVAL;
+            }
+            check.access = access;
+            check.due_at = now + interval;
+            check.refused_calls = refused_calls;
+        }
     }
 
     async fn dry_run(&self, key_id: KeyId) -> Result<(), Error> {
