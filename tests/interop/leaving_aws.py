@@ -266,10 +266,12 @@ def refused_key_is_reported():
         # Nobody needs a paused key, so it may be deleted in AWS while the others remain.
         run(f"kmsctl migrate pause {ACCOUNT} --key {key_id('vault')}")
         await_clear_status()
+
+        # Once AWS refuses the key, an attempt that does not name it cannot be attributed to it.
+        expect(decrypt(old("vault"), user="clerk"), DENIED)
+        await_warning("user/clerk has needed the previous KMS while reading through is paused")
     expect((outcomes("vault", user="clerk"), outcomes("app")), ({DENIED}, {b"app"}))
-    await_warning(
-        "user/clerk has needed the previous KMS while reading through is paused"
-    )
+    until("the attempt", lambda: failed_callers(adopted("vault")) == ["clerk"], ())
     run(f"kmsctl migrate resume {ACCOUNT}")
     expect(decrypt(old("vault")), b"vault")
 

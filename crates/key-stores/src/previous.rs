@@ -110,20 +110,26 @@ impl PreviousServices {
 
         let mut used = state
             .adoptions(None)
-            .filter(|row| !row.readers.is_empty() || !row.failures.is_empty());
+            .filter(|row| !row.readers.is_empty() || !row.failures.is_empty() || row.paused_at.is_some());
         used.find_map(|row| {
             let region = state.key(&row.key)?.owner().unwrap_or(own_region);
+            let account = row.key.account;
+
+            // An attempt that named no key may have been for this one.
+            let unidentified = state.read_through(region, account).map(|row| row.failures.as_slice());
+            let unidentified = unidentified.unwrap_or_default();
             if let Some(paused_at) = state.key_paused_at(region, &row.key) {
-                return stopped_since(&row.failures, paused_at);
+                return stopped_since(&row.failures, paused_at).or_else(|| stopped_since(unidentified, paused_at));
             }
 
-            let account = row.key.account;
             if self.client(region, account).is_some() {
                 return None;
             }
-            let caller = recent_caller(&row.readers, now)?;
+            let caller = recent_caller(&row.readers, now)
+                .or_else(|| recent_caller(&row.failures, now))
+                .or_else(|| recent_caller(unidentified, now))?;
             Some(format!(
-                "[[previous_kms]] is missing for account {account} in {region}, although {} has read through in the \
+                "[[previous_kms]] is missing for account {account} in {region}, although {} has needed it in the \
                  last {RECENT_DAYS} days",
                 caller.principal
             ))
