@@ -106,7 +106,7 @@ impl AdminCall {
     fn check_pause_target(&self, state: &State, command: &PauseReadingThrough) -> Result<(), OperationError> {
         let PauseReadingThrough { region, account, .. } = command;
         if *region != self.config.region {
-            if self.replication.is_partner(region) {
+            if self.replication.is_partner(region) || state.is_retired(region) {
                 return Ok(());
             }
             return Err(invalid(format!(

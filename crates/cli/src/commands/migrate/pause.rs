@@ -1,12 +1,16 @@
 //! `kmsctl migrate pause` and `resume`.
 
-use clap::Args;
-use kms_proto::admin::v1::PauseReadingThroughRequest;
+use std::collections::BTreeSet;
 
+use clap::Args;
+use kms_proto::admin::v1::{PauseReadingThroughRequest, RegionStatusResponse};
+
+use super::status::adopted_keys;
 use super::{connect_to_stand_in, region_status, stand_ins};
+use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output;
 use crate::session::{Session, TIMEOUT};
+use crate::{output, pages};
 
 /// What to pause or to resume.
 #[derive(Debug, Args)]
@@ -31,29 +35,61 @@ impl PauseTarget {
         self.change(session, true).await
     }
 
+    /// Returns the regions whose callers are affected. Besides its own, a region serves those of retired regions.
+    async fn regions(&self, admin: &Connection, node: &RegionStatusResponse) -> Result<Vec<String>, Failure> {
+        if let Some(partner) = &self.partner {
+            return Ok(vec![partner.clone()]);
+        }
+
+        let listing = adopted_keys(admin).await?;
+        let partners = stand_ins(node);
+        let mut regions = BTreeSet::new();
+        for key in pages::rows(&listing, "Keys") {
+            let arn = Vec::from_iter(key["Arn"].as_str().unwrap_or_default().split([':', '/']));
+            if let [_, _, _, region, account, _, key_id] = arn[..]
+                && account == self.account
+                && self.key.as_deref().is_none_or(|wanted| wanted == key_id)
+                && !partners.iter().any(|partner| partner.as_str() == region)
+            {
+                regions.insert(region.to_owned());
+            }
+        }
+
+        if regions.is_empty() {
+            regions.insert(node.region.clone());
+        }
+        Ok(Vec::from_iter(regions))
+    }
+
     /// Changes the selected region first, because only it can reject an unknown account or key.
     async fn change(&self, session: &Session, resume: bool) -> Result<(), Failure> {
         let admin = session.admin(TIMEOUT)?;
         let node = region_status(&admin).await?;
-        let region = self.partner.as_ref().unwrap_or(&node.region);
-        let request = PauseReadingThroughRequest {
-            account_id: self.account.clone(),
-            key_id: self.key.clone(),
-            region: Some(region.clone()),
-            resume,
+        let regions = Box::pin(self.regions(&admin, &node)).await?;
+        let send = async |admin: &Connection| -> Result<(), Failure> {
+            for region in &regions {
+                let request = PauseReadingThroughRequest {
+                    account_id: self.account.clone(),
+                    key_id: self.key.clone(),
+                    region: Some(region.clone()),
+                    resume,
+                };
+                admin.call(request).await?;
+            }
+            Ok(())
         };
-        admin.call(request.clone()).await?;
+        send(&admin).await?;
 
         let mut changed = vec![node.region.as_str()];
         let mut failures = Vec::new();
-        if *region == node.region {
+        if self.partner.is_none() {
             for name in stand_ins(&node) {
                 let change = async {
                     let stand_in = connect_to_stand_in(session, &node, name).await?;
-                    stand_in.call(request.clone()).await
+                    send(&stand_in).await
                 };
                 match Box::pin(change).await {
-                    Ok(_) => changed.push(name.as_str()),
+                    Ok(()) => changed.push(name.as_str()),
                     Err(failure) => failures.push(format!("{name}: {failure}")),
                 }
             }
@@ -64,7 +100,8 @@ impl PauseTarget {
             None => format!("account {}", self.account),
         };
         let result = format!(
-            "Reading through for {target} of {region} is {} in {}",
+            "Reading through for {target} of {} is {} in {}",
+            regions.join(" and "),
             if resume { "resumed" } else { "paused" },
             changed.join(" and ")
         );

@@ -31,7 +31,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     for name in stand_ins(&node) {
         let query = async { adopted_keys(&connect_to_stand_in(session, &node, name).await?).await };
         let mut listing = match Box::pin(query).await {
-            Ok(listing) => served_for(&node.region, &report, &listing),
+            Ok(listing) => served_by(name, &report, &listing),
             Err(failure) => json!({ "Error": failure.to_string() }),
         };
         listing["Region"] = json!(name);
@@ -44,7 +44,7 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     output::print(session.format(), &report, || describe(&report))
 }
 
-async fn adopted_keys(admin: &Connection) -> Result<Value, Failure> {
+pub(super) async fn adopted_keys(admin: &Connection) -> Result<Value, Failure> {
     let fetch = async |limit, marker| {
         let request = ListAdoptedKeysRequest { limit, marker };
         Ok(crate::json::of(&admin.call(request).await?))
@@ -52,15 +52,15 @@ async fn adopted_keys(admin: &Connection) -> Result<Value, Failure> {
     Page::ALL.fetch("Keys", fetch).await
 }
 
-/// Returns the part of a stand-in's `listing` that concerns `region`, whose own listing is `own`.
-fn served_for(region: &str, own: &Value, listing: &Value) -> Value {
+/// Returns the part of a stand-in's `listing` that may concern the region whose listing is `own`, or a retired one.
+fn served_by(stand_in: &str, own: &Value, listing: &Value) -> Value {
     let own_ids = BTreeSet::from_iter(rows(own, "Keys").iter().map(key_id));
     let keys = rows(listing, "Keys")
         .iter()
         .filter(|key| own_ids.contains(key_id(key)));
     let accounts = rows(listing, "Accounts")
         .iter()
-        .filter(|account| account["Region"] == region);
+        .filter(|account| account["Region"] != stand_in);
     json!({
         "Keys": Vec::from_iter(keys),
         "Accounts": Vec::from_iter(accounts),
