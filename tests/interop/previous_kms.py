@@ -25,29 +25,20 @@ AMBIGUOUS = bytes([1, 1, 1, 0, 0x78]) + bytes(130)
 def serve(port):
     os.environ["MOTO_ACCOUNT_ID"] = "111122223333"
     from moto.kms import models, responses
-    from moto.moto_server.werkzeug_app import (
-        DomainDispatcherApplication,
-        create_backend_app,
-    )
+    from moto.moto_server.werkzeug_app import DomainDispatcherApplication, create_backend_app
     from werkzeug.serving import make_server
 
     # moto's own ids of multi-Region keys have hyphens, unlike those of AWS.
-    models.generate_key_id = lambda multi_region=False: (
-        f"mrk-{uuid.uuid4().hex}" if multi_region else str(uuid.uuid4())
-    )
+    models.generate_key_id = lambda multi_region=False: f"mrk-{uuid.uuid4().hex}" if multi_region else str(uuid.uuid4())
     validate = responses.KmsResponse._validate_cmk_id
-    responses.KmsResponse._validate_cmk_id = lambda self, key: validate(
-        self, f"arn::key/{key}" if key.startswith("mrk-") else key
-    )
+    responses.KmsResponse._validate_cmk_id = lambda self, key: validate(self, f"arn::key/{key}" if key.startswith("mrk-") else key)
     moto, counter = DomainDispatcherApplication(create_backend_app), itertools.count()
 
     def application(environ, start_response):
         operation = environ["HTTP_X_AMZ_TARGET"].split(".")[1]
         request = json.loads(environ["wsgi.input"].read(int(environ["CONTENT_LENGTH"])))
         blob = b64decode(request.get("CiphertextBlob", ""))
-        is_check = request.get("DryRun") and request.get("DryRunModifiers") == [
-            "IGNORE_CIPHERTEXT"
-        ]
+        is_check = request.get("DryRun") and request.get("DryRunModifiers") == ["IGNORE_CIPHERTEXT"]
         if is_check:
             with CHECKS.open("a") as checks:
                 checks.write(f"{time.monotonic()} {request['KeyId']}\n")
@@ -70,31 +61,16 @@ def serve(port):
             mode = "DryRunOperationException"
         if mode.endswith("Exception"):
             start_response("400 Bad Request", [])
-            return [
-                json.dumps(
-                    {"__type": mode, "message": "a detail for operators"}
-                ).encode()
-            ]
+            return [json.dumps({"__type": mode, "message": "a detail for operators"}).encode()]
         if operation == "GetPublicKey":
             start_response("200 OK", [])
-            return [
-                json.dumps(
-                    {"PublicKey": b64encode(PUBLIC_KEY.read_bytes()).decode()}
-                ).encode()
-            ]
+            return [json.dumps({"PublicKey": b64encode(PUBLIC_KEY.read_bytes()).decode()}).encode()]
         if operation.startswith("List"):
             request["Limit"] = 7
         if blob:
             request["CiphertextBlob"] = b64encode(blob.removeprefix(AMBIGUOUS)).decode()
         body = json.dumps(request).encode()
-        return moto(
-            {
-                **environ,
-                "wsgi.input": io.BytesIO(body),
-                "CONTENT_LENGTH": str(len(body)),
-            },
-            start_response,
-        )
+        return moto({**environ, "wsgi.input": io.BytesIO(body), "CONTENT_LENGTH": str(len(body))}, start_response)
 
     MODE.write_text("")
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
