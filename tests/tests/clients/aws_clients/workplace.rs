@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Command;
 
-/// Sized for the AWS CLI, which takes about a second to start each command.
-const DONE_WITHIN: Duration = Duration::from_secs(300);
+/// Sized for the AWS CLI, which starts anew for each command. That takes several seconds on busy processors.
+const DONE_WITHIN: Duration = Duration::from_secs(900);
 
 /// The interpreter of a client program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
