@@ -92,6 +92,7 @@ const CASES: &[(&str, &str)] = &[
         "stand_in.protected_accounts = ['111122223333']",
         "does not protect account",
     ),
+    ("stand_in.retired = ['eu-west-1']", "in stand_in.retired must"),
     ("settings.log.format = 'json'", "kmsd.toml (log)"),
     (
         "region_settings.eu-west-1.log.format = 'json'",
