@@ -6,3 +6,4 @@ mod integrations;
 mod kubernetes_plugin;
 mod object_storage;
 mod probes;
+mod system_tools;
