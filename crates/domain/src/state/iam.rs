@@ -1,7 +1,7 @@
 //! Queries about IAM resources, blocks and grants.
 
 use super::State;
-use super::grant_index::GrantQuery;
+use super::grant_index::{GrantQuery, hash_principal, hash_terms};
 use crate::model::grant::Grant;
 use crate::model::iam::{IamResource, ProviderKeys};
 use crate::model::identity::{AccessKey, Block, IdentityId};
@@ -191,33 +191,69 @@ impl State {
             .map_while(move |((on, _), grant)| (*on == key).then_some(grant))
     }
 
+    /// Those of [`State::grants_after`] whose grantee is stored with this unique id or ARN. A collision of hashes
+    /// can add others.
+    pub fn grants_to(
+        &self,
+        key: KeyName,
+        grantee: &str,
+        after: Option<GrantId>,
+    ) -> impl Iterator<Item = &Arc<Grant>> + use<'_> {
+        let hash = hash_principal(grantee);
+        let start = match after {
+            Some(id) => Excluded((key, hash, id)),
+            None => Included((key, hash, GrantId([0; 32]))),
+        };
+
+        let rows = self.derived.grants_by_listed_grantee.range((start, Unbounded));
+        rows.take_while(move |(on, of, _)| *on == key && *of == hash)
+            .filter_map(move |(_, _, id)| self.grant(&key, id))
+    }
+
     /// The number of grants on a key.
     pub fn grant_count_on(&self, key: &KeyName) -> u64 {
         self.derived.grants_per_key.get(key).copied().unwrap_or(0)
     }
 
-    /// The grants that name `retiring` as their retiring principal, on keys of any account. They are ordered by key and
-    /// id, from `after` (exclusive).
+    /// The grants that name `retiring` as their retiring principal, on the keys of any account that `is_visible`
+    /// accepts. They are ordered by key and id, from `after` (exclusive).
     pub fn grants_retirable_by(
         &self,
         retiring: &str,
         after: Option<(KeyName, GrantId)>,
+        is_visible: impl Fn(&KeyName) -> bool,
     ) -> impl Iterator<Item = &Arc<Grant>> {
         let wanted = retiring.to_owned();
         let start = match after {
             Some((key, id)) => Excluded((wanted.clone(), key, id)),
             None => Included((wanted.clone(), KeyName::FIRST, GrantId([0; 32]))),
         };
-        let rows = self.derived.grants_by_retiring.range((start, Unbounded));
-        let own = rows.take_while(move |(by, ..)| *by == wanted);
-        own.filter_map(|(_, key, id)| self.grants.get(&(*key, *id)))
+
+        let index = &self.derived.grants_by_retiring;
+        let mut rows = index.range((start, Unbounded));
+        std::iter::from_fn(move || {
+            loop {
+                let (by, key, id) = rows.next()?;
+                if *by != wanted {
+                    return None;
+                }
+                if is_visible(key) {
+                    return self.grant(key, id);
+                }
+
+                let last_of_key = (wanted.clone(), *key, GrantId([0xff; 32]));
+                rows = index.range((Excluded(last_of_key), Unbounded));
+            }
+        })
     }
 
-    /// The grants on a key that have this name.
-    pub(crate) fn grants_named(&self, key: KeyName, name: &str) -> impl Iterator<Item = &Arc<Grant>> {
-        let of = |id: u8| (key, name.to_owned(), GrantId([id; 32]));
-        let rows = self.derived.grants_by_name.range(of(0)..=of(0xff));
-        rows.filter_map(|(key, _, id)| self.grants.get(&(*key, *id)))
+    /// The first grant that has a name and the same terms as `grant`.
+    pub(crate) fn named_grant_like(&self, grant: &Grant) -> Option<&Arc<Grant>> {
+        let hash = hash_terms(grant);
+        let bound = |byte: u8| (grant.key, hash, GrantId([byte; 32]));
+        let rows = self.derived.named_grants.range(bound(0)..=bound(0xff));
+        rows.filter_map(|(key, _, id)| self.grant(key, id))
+            .find(|existing| existing.has_same_terms(grant))
     }
 }
 

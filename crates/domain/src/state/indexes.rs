@@ -1,7 +1,7 @@
 //! Indexes that are derived from the rows and updated on every write.
 
 use super::disputes::disputed_record;
-use super::grant_index::GrantIndex;
+use super::grant_index::{GrantIndex, hash_principal, hash_terms};
 use super::key_lists::KeyLists;
 use super::kmip::KmipIndex;
 use super::kmip_attributes::AttributeIndex;
@@ -71,7 +71,10 @@ pub(crate) struct Indexes {
     /// Grants by key, grantee and the hash of their constraint.
     pub(crate) grants_by_grantee: GrantIndex,
     pub(crate) grants_by_retiring: OrdSet<(String, KeyName, GrantId)>,
-    pub(crate) grants_by_name: OrdSet<(KeyName, String, GrantId)>,
+    /// Grants by the hash of their grantee's ARN, and also by that of its unique id.
+    pub(crate) grants_by_listed_grantee: OrdSet<(KeyName, u64, GrantId)>,
+    /// Grants that have a name, by the hash of their terms.
+    pub(crate) named_grants: OrdSet<(KeyName, u64, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,
     /// The keys that have grants and are not protected.
     pub(crate) keys_with_regional_grants: OrdSet<KeyName>,
@@ -361,7 +364,13 @@ impl Indexes {
         let by = |principal: &GrantPrincipal| (principal.key().to_owned(), row.key, row.id);
         self.grants_by_grantee.insert(row);
         self.grants_by_retiring.extend(row.retiring.as_ref().map(by));
-        self.grants_by_name.insert((row.key, row.name.clone(), row.id));
+        for grantee in [row.grantee.key(), row.grantee.arn.as_str()] {
+            self.grants_by_listed_grantee
+                .insert((row.key, hash_principal(grantee), row.id));
+        }
+        if !row.name.is_empty() {
+            self.named_grants.insert((row.key, hash_terms(row), row.id));
+        }
         *self.grants_per_key.entry(row.key).or_insert(0) += 1;
     }
 
@@ -371,7 +380,11 @@ impl Indexes {
         if let Some(retiring) = &row.retiring {
             self.grants_by_retiring.remove(&by(retiring));
         }
-        self.grants_by_name.remove(&(row.key, row.name.clone(), row.id));
+        for grantee in [row.grantee.key(), row.grantee.arn.as_str()] {
+            self.grants_by_listed_grantee
+                .remove(&(row.key, hash_principal(grantee), row.id));
+        }
+        self.named_grants.remove(&(row.key, hash_terms(row), row.id));
         decrement(&mut self.grants_per_key, &row.key);
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn entry(state: &State, region: &RegionName, grant: &Grant) -> v1::Gr
 
 /// Returns the principal's current ARN for display. For a deleted principal, returns its unique id, because
 /// its name might have been reused.
-fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
+pub(super) fn display_principal(state: &State, principal: &GrantPrincipal) -> String {
     let row = principal.id.and_then(|id| state.iam_resource(&id));
     match row {
         Some(gone) if gone.deleted => gone.id.to_string(),

@@ -71,9 +71,7 @@ pub(crate) async fn list_retirable_grants(
 
             let page = service.page(
                 &listing,
-                state
-                    .grants_retirable_by(&named, after)
-                    .filter(|grant| is_visible(&grant.key)),
+                state.grants_retirable_by(&named, after, is_visible),
                 |grant| format!("{}/{}", grant.key, grant.id),
                 |grant| entry(state, region, grant),
             )?;

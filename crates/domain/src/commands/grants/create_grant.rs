@@ -22,11 +22,7 @@ pub(crate) fn handle(state: &State, grant: &Grant) -> Outcome {
         check_manages(state, key)?;
     }
 
-    if !grant.name.is_empty()
-        && let Some(existing) = state
-            .grants_named(grant.key, &grant.name)
-            .find(|existing| existing.has_same_terms(grant))
-    {
+    if let Some(existing) = state.named_grant_like(grant) {
         return Ok((Reply::GrantCreated { id: existing.id }, Changes::none()));
     }
     if state.grant_count_on(&grant.key) >= GRANTS_PER_KEY_MAX {
