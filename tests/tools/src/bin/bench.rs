@@ -127,7 +127,7 @@ enum Part {
     Rotation,
     /// Convert `--keys` keys of a protected account, and compare Encrypt and CreateKey with an unprotected one.
     Protection,
-    /// Compare a change to one of 50,000 grants of a protected key with a change to one of 500.
+    /// Compare the cost of changes and filtered listings with few and with many grants or cached keys.
     Grants,
     /// Check the time limits for recovering from a killed leader, a lost quorum, a broken seal, a full disk and a
     /// lost region. The full disk needs root.
