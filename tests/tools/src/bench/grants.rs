@@ -95,6 +95,8 @@ pub async fn measure(
 ) -> anyhow::Result<Vec<Figure>> {
     cluster.bring_up().await?;
     cluster.kmsctl(&["council", "form"])?;
+    // Only an account that the region knows can be protected.
+    cluster.create_administrator_at_home(ACCOUNT).await?;
     until("protection", SETTLED, || async {
         cluster.kmsctl(&["--context", &owner.region, "accounts", "protect", ACCOUNT])
     })
