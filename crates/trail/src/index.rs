@@ -2,8 +2,8 @@
 //! 0 in each segment, and terms are stored as hashes.
 
 use crate::Digest;
+use crate::line::digest_of;
 use prost::Message;
-use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -234,7 +234,7 @@ impl Index {
         };
 
         let mut bytes = stored.encode_to_vec();
-        let check = Sha256::digest(&bytes);
+        let check = digest_of(&bytes).0;
         bytes.extend_from_slice(check.get(..CHECK_BYTES).unwrap_or_default());
         bytes
     }
@@ -242,7 +242,7 @@ impl Index {
     /// Decodes the output of [`Index::encode`]. Returns `None` if it is damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (bytes, check) = bytes.split_at_checked(bytes.len().checked_sub(CHECK_BYTES)?)?;
-        if Sha256::digest(bytes).get(..CHECK_BYTES) != Some(check) {
+        if digest_of(bytes).0.get(..CHECK_BYTES) != Some(check) {
             return None;
         }
 

@@ -1,9 +1,9 @@
 //! Writes and parses a line's position in the hash chain.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use jiff::Timestamp;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::str::FromStr;
 
@@ -33,7 +33,9 @@ pub struct Link {
 
 /// Returns the digest of a line. `line` must not include the newline.
 pub fn digest_of(line: &[u8]) -> Digest {
-    Digest(Sha256::digest(line).into())
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest(&SHA256, line).as_ref());
+    Digest(bytes)
 }
 
 /// Returns a line's position, or `None` if the line is incomplete or not part of a trail.
