@@ -18,7 +18,8 @@ use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
 use kms_platform::errors::OperationError;
 use kms_raft::Node;
-use kms_service::{TimedView, sessions};
+use kms_service::TimedView;
+use kms_service::sessions::{self, SessionCache};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -29,6 +30,7 @@ pub struct Authenticator {
     clock: Clock,
     region: RegionName,
     signing_keys: SigningKeys,
+    sessions: SessionCache,
 }
 
 /// The access key that a request names, before the signature has been verified.
@@ -60,18 +62,21 @@ impl Authenticator {
             keyring,
             clock,
             signing_keys: SigningKeys::new(region.clone()),
+            sessions: SessionCache::default(),
             region,
         }
     }
 
     /// Returns an authenticator for signatures that are scoped to `region`.
     pub(crate) fn for_region(&self, region: RegionName) -> Self {
-        Self::new(
-            self.node.clone(),
-            Arc::clone(&self.keyring),
-            self.clock.clone(),
+        Self {
+            node: self.node.clone(),
+            keyring: Arc::clone(&self.keyring),
+            clock: self.clock.clone(),
+            signing_keys: SigningKeys::new(region.clone()),
+            sessions: self.sessions.clone(),
             region,
-        )
+        }
     }
 
     /// Whether `region` is a paired site, according to this node's possibly stale view.
@@ -105,11 +110,19 @@ impl Authenticator {
         let state = &timed_view.view.state;
         if let Some(token) = &auth.session_token {
             let now = self.clock.now();
-            let (session, secret) =
-                sessions::verify_token(&self.keyring, state, (auth.access_key, token), now, guest_regions)?;
+            let presented = (auth.access_key, token.as_str());
+            let session = self
+                .sessions
+                .verify_token(&self.keyring, state, presented, now, guest_regions)?;
+
+            // No cache holds the secret, so a new signing key needs the token to be decrypted again.
+            let open = || {
+                sessions::verify_token(&self.keyring, state, presented, now, guest_regions)
+                    .map(|(_, secret)| secret)
+            };
             return Ok(UnverifiedKey {
-                signing_key: self.signing_key(auth, 0, || Ok(secret))?,
-                caller: Caller::Session(Arc::new(session)),
+                signing_key: self.signing_key(auth, 0, open)?,
+                caller: Caller::Session(session),
                 timed_view: Some(timed_view),
             });
         }

@@ -24,6 +24,7 @@ pub mod testing;
 mod tests;
 
 pub use roots::StorageRoot;
+pub use sessions::TokenKey;
 
 pub use generate::HPKE_VALIDITY_DAYS;
 

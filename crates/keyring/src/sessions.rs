@@ -15,7 +15,7 @@ use kms_crypto::wrap::WrappingKey;
 use kms_crypto::{CryptoError, Fields, SecretBytes};
 use kms_domain::model::council::CouncilMember;
 use kms_domain::model::rows::{PeerRegion, Region};
-use kms_domain::vocabulary::{AccessKeyId, RegionName};
+use kms_domain::vocabulary::{AccessKeyId, Incarnation, RegionName, WrappingKeyId};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_replication::{incarnation_of_peer, incarnation_of_region};
@@ -39,6 +39,36 @@ pub struct DecryptedSession {
     pub is_service_session: bool,
     /// The digest of the token without its encrypted session.
     pub rest: Digest,
+    /// The key that has authenticated the token.
+    pub key: TokenKey,
+}
+
+/// The key that has authenticated a token. Decrypting the token again gives the same result for as long as the
+/// region trusts that key.
+pub enum TokenKey {
+    /// A wrapping key of this region.
+    Wrapping(WrappingKeyId),
+    /// The signing key of another region.
+    Peer {
+        /// That region's identity.
+        issuer: CouncilMember,
+        /// The incarnation of this region for which the token was issued.
+        destination: Incarnation,
+    },
+}
+
+impl TokenKey {
+    /// Whether the region accepts the tokens that this key authenticates.
+    pub fn is_trusted(&self, state: &State) -> bool {
+        match self {
+            Self::Wrapping(id) => state.accepts_sessions_of(*id),
+            Self::Peer { issuer, destination } => {
+                let incarnation = state.region().map(|region| region.incarnation);
+                let current = issuer_named(state, &issuer.region);
+                incarnation == Some(*destination) && current.as_ref() == Some(issuer)
+            }
+        }
+    }
 }
 
 impl Keyring {
@@ -157,21 +187,31 @@ impl Keyring {
             .ok_or_else(invalid)?;
         let region = region_of(state)?;
         let key = if source == region.name {
-            let key_id = WrappingKey::id_of(key_for_source).map_err(|_| invalid())?;
-            if !state.accepts_sessions_of(key_id) {
-                return Err(invalid());
-            }
-            let wrapping_key = self.wrapping_key(state, key_id)?;
-            let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), key_for_source);
-            opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
+            TokenKey::Wrapping(WrappingKey::id_of(key_for_source).map_err(|_| invalid())?)
         } else {
-            let issuer = issuer(state, &source).ok_or_else(invalid)?;
-            let mut frames = others.chunks_exact(2);
-            let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
-            self.decrypt_session_key(state, &issuer, id, frame.ok_or_else(invalid)?[1])
+            TokenKey::Peer {
+                issuer: issuer_named(state, &source).ok_or_else(invalid)?,
+                destination: region.incarnation,
+            }
+        };
+        if !key.is_trusted(state) {
+            return Err(invalid());
+        }
+
+        let session_key = match &key {
+            TokenKey::Wrapping(key_id) => {
+                let wrapping_key = self.wrapping_key(state, *key_id)?;
+                let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), key_for_source);
+                opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
+            }
+            TokenKey::Peer { issuer, .. } => {
+                let mut frames = others.chunks_exact(2);
+                let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
+                self.decrypt_session_key(state, issuer, id, frame.ok_or_else(invalid)?[1])
+            }
         };
 
-        let session = key
+        let session = session_key
             .and_then(|key| key.decrypt(id, ciphertext))
             .map_err(|_| invalid())?;
         Ok(DecryptedSession {
@@ -179,6 +219,7 @@ impl Keyring {
             session,
             is_service_session,
             rest: digest(&SHA256, &rest),
+            key,
         })
     }
 
@@ -228,7 +269,7 @@ impl Keyring {
 }
 
 /// Returns the identity that verifies the tokens of another region: a paired site, or one that was retired.
-fn issuer(state: &State, name: &RegionName) -> Option<CouncilMember> {
+fn issuer_named(state: &State, name: &RegionName) -> Option<CouncilMember> {
     let Some(peer) = state.site(name) else {
         return state.retired_member(name).cloned();
     };

@@ -3,6 +3,10 @@
 //! The token contains the whole session, so nothing is stored in the replicated state. Deleting a role or
 //! user invalidates its sessions.
 
+mod cache;
+
+pub use cache::SessionCache;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_authz::{Federated, InheritedAttributes, Issuer, Session, Via};
@@ -13,7 +17,7 @@ use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 use kms_domain::{KmsError, State};
-use kms_keyring::Keyring;
+use kms_keyring::{Keyring, TokenKey};
 use kms_platform::config::StandIn;
 use kms_platform::errors::OperationError;
 use serde::{Deserialize, Serialize};
@@ -212,6 +216,59 @@ pub fn verify_token(
     now: Timestamp,
     guest_regions: &[RegionName],
 ) -> Result<(Session, SecretBytes), OperationError> {
+    let (opened, secret) = open_token(keyring, state, (id, token))?;
+    let session = opened.accept(state, now, guest_regions)?;
+    Ok((Arc::unwrap_or_clone(session), secret))
+}
+
+/// The contents of an authentic token, apart from its secret. They do not mean that the session is still valid.
+struct OpenedToken {
+    /// The session of another region has the issuer [`Issuer::Home`], which [`Self::accept`] checks.
+    session: Arc<Session>,
+    source: RegionName,
+    key: TokenKey,
+}
+
+impl OpenedToken {
+    /// Returns the session as the region accepts it now. Every check that depends on the state or on the time belongs
+    /// here, because [`SessionCache`] repeats only this step.
+    fn accept(
+        &self,
+        state: &State,
+        now: Timestamp,
+        guest_regions: &[RegionName],
+    ) -> Result<Arc<Session>, OperationError> {
+        let invalid = || OperationError::from(KmsError::AccessKeyEnded);
+        if !self.key.is_trusted(state) {
+            return Err(invalid());
+        }
+
+        let is_own = self.session.issuer == Issuer::ThisRegion;
+        let session = if is_own || may_issue_session(state, &self.source, &self.session) {
+            Arc::clone(&self.session)
+        } else if guest_regions.contains(&self.source) {
+            Arc::new(Session {
+                expires_at: guest_expiry(state, &self.source, &self.session, now).ok_or_else(invalid)?,
+                issuer: Issuer::Guest(self.source.clone()),
+                ..Session::clone(&self.session)
+            })
+        } else {
+            return Err(invalid());
+        };
+
+        if session.expires_at <= now {
+            return Err(OperationError::SessionExpired);
+        }
+        Ok(session)
+    }
+}
+
+/// Decrypts and parses a token, and returns its contents and its secret access key.
+fn open_token(
+    keyring: &Keyring,
+    state: &State,
+    (id, token): (AccessKeyId, &str),
+) -> Result<(OpenedToken, SecretBytes), OperationError> {
     let invalid = || OperationError::from(KmsError::AccessKeyEnded);
     if token.len() > TOKEN_CHARS_MAX {
         return Err(invalid());
@@ -230,22 +287,16 @@ pub fn verify_token(
         return Err(invalid());
     }
 
-    let is_own = state.region().is_some_and(|region| region.name == opened.source);
-    session.issuer = if is_own {
-        Issuer::ThisRegion
-    } else if may_issue_session(state, &opened.source, &session) {
-        Issuer::Home
-    } else if guest_regions.contains(&opened.source) {
-        session.expires_at = guest_expiry(state, &opened.source, &session, now).ok_or_else(invalid)?;
-        Issuer::Guest(opened.source.clone())
-    } else {
-        return Err(invalid());
+    session.issuer = match opened.key {
+        TokenKey::Wrapping(_) => Issuer::ThisRegion,
+        TokenKey::Peer { .. } => Issuer::Home,
     };
-
-    if session.expires_at <= now {
-        return Err(OperationError::SessionExpired);
-    }
-    Ok((session, SecretBytes::copy_of(payload.secret.as_bytes())))
+    let contents = OpenedToken {
+        session: Arc::new(session),
+        source: opened.source,
+        key: opened.key,
+    };
+    Ok((contents, SecretBytes::copy_of(payload.secret.as_bytes())))
 }
 
 /// Moves the session out of a token's contents, or returns `None` if they are malformed. The caller must
@@ -338,7 +389,7 @@ mod tests {
     use super::*;
     use kms_keyring::testing::bootstrapped_state_with_keyring;
 
-    fn session() -> Session {
+    pub(super) fn session() -> Session {
         Session {
             id: AccessKeyId::temporary([1; 10]),
             principal: "arn:aws:sts::111122223333:assumed-role/job/one".parse().unwrap(),

@@ -121,7 +121,7 @@ pub(crate) fn parse_auth_headers(
     let session_token = headers
         .get(&SECURITY_TOKEN)
         .filter(|token| !token.is_empty())
-        .map(|token| token.to_str().unwrap_or_default());
+        .map(|token| std::str::from_utf8(token.as_bytes()).unwrap_or_default());
     // Temporary access keys require a token, and other keys must not have one.
     if access_key.is_temporary() != session_token.is_some() {
         return Err(Refusal::UnknownClient);
