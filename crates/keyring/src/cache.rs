@@ -5,7 +5,7 @@
 
 use kms_crypto::KeyMaterial;
 use kms_domain::model::key::{KeyName, Material};
-use kms_domain::vocabulary::MaterialId;
+use kms_domain::vocabulary::{KeySpec, MaterialId};
 use kms_platform::errors::OperationError;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,6 +66,7 @@ impl Drop for Entry {
 /// A bounded cache of unwrapped materials, indexed by key, material id and row revision.
 pub struct MaterialCache {
     entries: moka::sync::Cache<Row, Arc<Entry>>,
+    entries_max: u64,
     index: Arc<RowsByKey>,
     hits: metrics::Counter,
     misses: metrics::Counter,
@@ -80,16 +81,19 @@ impl MaterialCache {
             .build();
         Self {
             entries,
+            entries_max,
             index: Arc::default(),
             hits: metrics::counter!("kms_material_cache_hits_total"),
             misses: metrics::counter!("kms_material_cache_misses_total"),
         }
     }
 
-    /// Returns the unwrapped material of `row`. On a miss, concurrent callers share one call of `unwrap`.
+    /// Returns the unwrapped material of `row`, whose key has `spec`. On a miss, concurrent callers share one call
+    /// of `unwrap` if its result is to be cached.
     pub fn get_or_unwrap(
         &self,
         row: &Material,
+        spec: KeySpec,
         unwrap: impl FnOnce() -> Result<KeyMaterial, OperationError>,
     ) -> Result<Arc<KeyMaterial>, OperationError> {
         let name = (row.key, row.material_id, row.revision);
@@ -99,6 +103,10 @@ impl MaterialCache {
         }
 
         self.misses.increment(1);
+        if !self.admits(spec) {
+            return unwrap().map(Arc::new);
+        }
+
         let entry = self
             .entries
             .try_get_with(name, || {
@@ -106,6 +114,12 @@ impl MaterialCache {
             })
             .map_err(|e: Arc<OperationError>| (*e).clone())?;
         Ok(Arc::clone(&entry.material))
+    }
+
+    /// Whether to cache a material. Unwrapping a symmetric one costs less than replacing an entry, so it waits until
+    /// an entry expires.
+    fn admits(&self, spec: KeySpec) -> bool {
+        spec != KeySpec::SymmetricDefault || self.entries.entry_count() < self.entries_max
     }
 
     /// Evicts one material of a key, or all of them if `material` is `None`.
@@ -122,7 +136,7 @@ impl MaterialCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_domain::vocabulary::{KeyId, KeySpec};
+    use kms_domain::vocabulary::KeyId;
     use rand::rand_core::UnwrapErr;
     use rand::rngs::SysRng;
 
@@ -154,6 +168,19 @@ mod tests {
         assert_eq!(cached(), [false, true, true]);
         cache.evict(&key, None);
         assert_eq!(cached(), [false, false, true]);
+    }
+
+    #[test]
+    fn full_cache_admits_only_materials_that_are_slow_to_unwrap() {
+        let cache = MaterialCache::new(1, Duration::from_secs(3_600));
+        let row = row(1, 1);
+        cache.entries.insert(row, entry(&cache, row));
+        cache.entries.run_pending_tasks();
+        assert!(!cache.admits(KeySpec::SymmetricDefault));
+        assert!(cache.admits(KeySpec::Rsa2048));
+
+        cache.evict(&row.0, None);
+        assert!(cache.admits(KeySpec::SymmetricDefault));
     }
 
     #[test]

@@ -448,9 +448,9 @@ impl Service {
         if expires.is_some_and(|at| at <= self.clock.now().max(state.log_time())) {
             return Err(KmsError::InvalidState(key.arn().clone(), StateProblem::PendingImport).into());
         }
-        let unwrapped = self
-            .cache
-            .get_or_unwrap(row, || self.keyring.unwrap_material(state, key.row(), row))?;
+        let unwrapped = self.cache.get_or_unwrap(row, key.row().spec, || {
+            self.keyring.unwrap_material(state, key.row(), row)
+        })?;
         Ok(Some((row, unwrapped)))
     }
 }
