@@ -387,7 +387,7 @@ impl Evaluation<'_> {
         };
         let policy_request = kms_policy::Request {
             caller,
-            action: &request.action.to_string(),
+            action: &[request.action.service(), ":", request.action.name()].concat(),
             resource: &resource.arn(region),
             owner: owner.as_str(),
             facts: &facts,
@@ -447,6 +447,11 @@ impl Evaluation<'_> {
     /// Looks for a grant that allows the request, and returns the kind of grantee that it names. `id` is the
     /// unique id of the caller's user or role, and `user_or_role` says which of the two that is.
     fn find_grant(&self, key: &Key, id: &str, user_or_role: Grantee) -> Option<Grantee> {
+        // Most keys have no grants, which saves building the caller's names.
+        if self.request.grant.is_none() && self.state.grant_count_on(&key.name) == 0 {
+            return None;
+        }
+
         let principal = self.request.context.caller.principal();
         let root = ["arn:aws:iam::", principal.account().as_str(), ":root"].concat();
         // A grant identifies a session by the id of its role.

@@ -142,6 +142,19 @@ pub enum Action {
 }
 
 impl Action {
+    /// The prefix of the action in policies, such as `kms`.
+    pub(crate) const fn service(self) -> &'static str {
+        match self {
+            Self::Kms(_) | Self::Kmip(_) | Self::KmipUnknown | Self::ReEncryptFrom | Self::ReEncryptTo => {
+                "kms"
+            }
+            Self::Iam(_) => "iam",
+            Self::Operate(_) => "operate",
+            Self::Sts(_) | Self::GetCallerIdentity => "sts",
+            Self::LookupEvents => "cloudtrail",
+        }
+    }
+
     /// The action's name without the service prefix.
     pub const fn name(self) -> &'static str {
         match self {
@@ -172,16 +185,7 @@ impl From<KmipOperation> for Action {
 impl fmt::Display for Action {
     /// Formats the action as policies write it, such as `kms:Encrypt`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let service = match self {
-            Self::Kms(_) | Self::Kmip(_) | Self::KmipUnknown | Self::ReEncryptFrom | Self::ReEncryptTo => {
-                "kms"
-            }
-            Self::Iam(_) => "iam",
-            Self::Operate(_) => "operate",
-            Self::Sts(_) | Self::GetCallerIdentity => "sts",
-            Self::LookupEvents => "cloudtrail",
-        };
-        write!(f, "{service}:{}", self.name())
+        write!(f, "{}:{}", self.service(), self.name())
     }
 }
 

@@ -158,17 +158,17 @@ pub struct Identity<'a> {
     pub invoked_by: Option<Cow<'a, str>>,
     /// The origin of the session, for temporary credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub session_context: Option<Box<SessionContext>>,
+    pub session_context: Option<Box<SessionContext<'a>>>,
 }
 
 /// The origin of a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct SessionContext {
+pub struct SessionContext<'a> {
     /// The role or user.
-    pub session_issuer: SessionIssuer,
+    pub session_issuer: SessionIssuer<'a>,
     /// `creationDate` and `mfaAuthenticated`.
-    pub attributes: SessionAttributes,
+    pub attributes: SessionAttributes<'a>,
     /// The source identity that the first caller in the role chain supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_identity: Option<String>,
@@ -190,16 +190,16 @@ pub struct WebIdFederationData {
 /// The role or user that a session belongs to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct SessionIssuer {
+pub struct SessionIssuer<'a> {
     /// `Role` or `IAMUser`.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub kind: Cow<'a, str>,
     /// The issuer's unique id.
-    pub principal_id: String,
+    pub principal_id: Cow<'a, str>,
     /// The issuer's ARN.
     pub arn: String,
     /// The issuer's account.
-    pub account_id: String,
+    pub account_id: Cow<'a, str>,
     /// The issuer's name.
     pub user_name: String,
 }
@@ -207,11 +207,11 @@ pub struct SessionIssuer {
 /// The attributes of a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct SessionAttributes {
+pub struct SessionAttributes<'a> {
     /// The time at which the session started.
     pub creation_date: String,
     /// Always `false`, because MFA is not supported.
-    pub mfa_authenticated: String,
+    pub mfa_authenticated: Cow<'a, str>,
 }
 
 /// A resource that a call referred to.
@@ -327,7 +327,8 @@ const UNDECIDED: [&str; 3] = [
 impl Event<'_> {
     /// Serializes the event.
     pub(crate) fn to_json(&self) -> Vec<u8> {
-        const USUAL_BYTES: usize = 1_024;
+        // The record of a session's call is longer than 1 KiB.
+        const USUAL_BYTES: usize = 2_048;
         let mut json = Vec::with_capacity(USUAL_BYTES);
         // Writing to memory cannot fail, and all of an event's keys are strings.
         let written = serde_json::to_writer(&mut json, self);

@@ -37,28 +37,25 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state:
                 .access_key(id)
                 .and_then(|key| key.user)
                 .map(|user| user.to_string().into()),
-            access_key_id: Some(id.to_string().into()),
+            access_key_id: Some(id.as_str().into()),
             ..plain
         },
         Caller::Session(session) => {
-            let of = session.of.to_string();
+            let of = session.of.as_str();
             let is_role = session.of.kind() == IamKind::Role;
             Identity {
                 kind: if is_role { "AssumedRole" } else { "IAMUser" }.into(),
-                principal_id: Some(
-                    if is_role {
-                        format!("{of}:{}", session.name)
-                    } else {
-                        of
-                    }
-                    .into(),
-                ),
-                access_key_id: Some(session.id.to_string().into()),
+                principal_id: Some(if is_role {
+                    [of, ":", session.name.as_str()].concat().into()
+                } else {
+                    of.into()
+                }),
+                access_key_id: Some(session.id.as_str().into()),
                 invoked_by: session
                     .via
                     .as_ref()
                     .map(|via| format!("{}.amazonaws.com", via.service).into()),
-                session_context: Some(Box::new(context_of(session, state))),
+                session_context: Some(Box::new(context_of(session, account, state))),
                 ..plain
             }
         }
@@ -73,7 +70,7 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state:
     }
 }
 
-fn context_of(session: &Session, state: &State) -> SessionContext {
+fn context_of<'a>(session: &'a Session, account: &'a AccountId, state: &State) -> SessionContext<'a> {
     let row = state.iam_resource(&session.of);
     let issued_at = i64::try_from(session.issued_at.0 / 1_000).unwrap_or(i64::MAX);
     SessionContext {
@@ -82,10 +79,10 @@ fn context_of(session: &Session, state: &State) -> SessionContext {
                 IamKind::Role => "Role",
                 _ => "IAMUser",
             }
-            .to_owned(),
-            principal_id: session.of.to_string(),
+            .into(),
+            principal_id: session.of.as_str().into(),
             arn: row.map(|row| row.arn()).unwrap_or_default(),
-            account_id: session.principal.account().to_string(),
+            account_id: account.as_str().into(),
             user_name: row.map(|row| row.name.clone()).unwrap_or_default(),
         },
         source_identity: session.inherited.source_identity.clone(),
@@ -95,7 +92,7 @@ fn context_of(session: &Session, state: &State) -> SessionContext {
         }),
         attributes: SessionAttributes {
             creation_date: Timestamp::from_second(issued_at).unwrap_or_default().to_string(),
-            mfa_authenticated: "false".to_owned(),
+            mfa_authenticated: "false".into(),
         },
     }
 }
