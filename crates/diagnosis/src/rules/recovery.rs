@@ -208,6 +208,15 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
             region,
             problem("it was restored, and its peers have not readmitted it"),
         ),
+        _ if is_behind_upgraded_region(topology, region) => problem(reason.unwrap_or_default())
+            .advice(format!(
+                "It cannot receive revoked grants below feature level {KEPT_REVOCATIONS_LEVEL}, and stays fenced while \
+                 a partner has any for it. Upgrade its nodes, one at a time."
+            ))
+            .run(
+                "raise its feature level after the upgrade",
+                [topology.command(region, &["region", "raise-feature-level"])],
+            ),
         _ => problem(reason.unwrap_or_default())
             .advice(
                 "Once it is readmitted and has caught up with every peer, the fence is lifted automatically.",
@@ -357,19 +366,25 @@ fn settings_disputed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
     Some(problem)
 }
 
-/// A site that is too old to report its revocations, beside one whose release promises to keep them.
-fn outdated_site(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let is_old = |node: &&RegionStatusResponse| node.newest_feature_level < KEPT_REVOCATIONS_LEVEL;
+/// Whether a site is below [`KEPT_REVOCATIONS_LEVEL`], and another region of its cluster has reached it.
+fn is_behind_upgraded_region(topology: &Topology<'_>, region: &Region<'_>) -> bool {
     let is_upgraded = |other: &Region<'_>| {
         other.cluster == region.cluster
             && other
                 .best_node()
                 .is_some_and(|node| node.feature_level >= KEPT_REVOCATIONS_LEVEL)
     };
+    let is_behind = region
+        .best_node()
+        .is_some_and(|node| node.feature_level < KEPT_REVOCATIONS_LEVEL);
 
-    let level = region.best_node()?.feature_level;
-    let is_outdated = level < KEPT_REVOCATIONS_LEVEL && region.nodes.iter().all(is_old);
-    if !is_outdated || topology.is_witness(region) || !topology.regions.iter().any(is_upgraded) {
+    is_behind && !topology.is_witness(region) && topology.regions.iter().any(is_upgraded)
+}
+
+/// A site that is too old to report its revocations, beside one whose release promises to keep them.
+fn outdated_site(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+    let is_old = |node: &&RegionStatusResponse| node.newest_feature_level < KEPT_REVOCATIONS_LEVEL;
+    if !is_behind_upgraded_region(topology, region) || !region.nodes.iter().all(is_old) {
         return None;
     }
 

@@ -75,3 +75,19 @@ fn site_that_cannot_keep_revocations_is_named_beside_an_upgraded_one() {
 
     world.expect(&[(Kind::VersionSkew, crate::Severity::Warning, US)]);
 }
+
+#[test]
+fn site_that_an_older_release_has_restored_is_told_to_upgrade() {
+    for (level, is_told) in [(13, true), (14, false)] {
+        let mut world = World::healthy();
+        world.restore(US, "CATCHING_UP");
+        for region in [US, EU, super::AP] {
+            for node in world.nodes(region) {
+                node.feature_level = if region == US { level } else { 14 };
+            }
+        }
+
+        let text = format!("{:?}", diagnose(&world.0).problems);
+        assert_eq!(text.contains("cannot receive revoked grants"), is_told, "{text}");
+    }
+}

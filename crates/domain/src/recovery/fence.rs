@@ -148,7 +148,7 @@ impl State {
 
     /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A
     /// fenced or starting peer waits until heartbeats report zero. Its protected keys always count, because its backup may
-    /// lack them.
+    /// lack them. So do the revocations of their grants, even if it cannot receive them at its feature level.
     pub fn pending_record_count(&self, peer: &RegionName) -> usize {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
@@ -165,7 +165,10 @@ impl State {
         } else {
             0
         };
-        let pending = self.outbox_of(peer, None).filter(is_pending).count() + unclaimed.count() + unrequested;
+        let withheld = usize::from(self.withholds_revocations_from(peer));
+        let queued = self.outbox_of(peer, None).filter(is_pending).count();
+
+        let pending = queued + unclaimed.count() + unrequested + withheld;
         if !self.region().is_some_and(|own| own.fenced) || !self.has_reformed_council() {
             return pending;
         }

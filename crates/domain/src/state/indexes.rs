@@ -76,6 +76,7 @@ pub(crate) struct Indexes {
     /// Grants that have a name, by the hash of their terms.
     pub(crate) named_grants: OrdSet<(KeyName, u64, GrantId)>,
     pub(crate) grants_per_key: OrdMap<KeyName, u64>,
+    pub(crate) ended_ranges_per_key: OrdMap<KeyName, u64>,
     /// The keys that have grants and are not protected.
     pub(crate) keys_with_regional_grants: OrdSet<KeyName>,
     pub(crate) secrets_per_wrapping_key: OrdMap<crate::vocabulary::WrappingKeyId, u64>,
@@ -150,6 +151,7 @@ impl Indexes {
             Row::AccessKey(row) => self.add_access_key(row),
             Row::IamResource(row) => self.add_iam_resource(row),
             Row::Grant(row) => self.add_grant(row),
+            Row::EndedGrants(row) => *self.ended_ranges_per_key.entry(row.key).or_insert(0) += 1,
             Row::PeerBlock(row) if !row.is_lifted => {
                 *self
                     .peer_blocks
@@ -188,6 +190,7 @@ impl Indexes {
             Row::AccessKey(row) => self.remove_access_key(row),
             Row::IamResource(row) => self.remove_iam_resource(row),
             Row::Grant(row) => self.remove_grant(row),
+            Row::EndedGrants(row) => decrement(&mut self.ended_ranges_per_key, &row.key),
             Row::PeerBlock(row) if !row.is_lifted => {
                 decrement(&mut self.peer_blocks, &(row.block.of, row.region.clone()));
             }

@@ -39,6 +39,17 @@ impl State {
         self.has_level(SHARED_GRANTS_LEVEL) && !self.paused_grants.contains_key(peer)
     }
 
+    /// Whether `peer` was restored at a level at which it cannot receive the revocations of its own keys' grants. Its
+    /// backup may have those grants.
+    pub(crate) fn withholds_revocations_from(&self, peer: &RegionName) -> bool {
+        if self.shares_grants_with(peer) || !self.was_restored(peer) {
+            return false;
+        }
+
+        let mut keys = self.derived.ended_ranges_per_key.keys();
+        keys.any(|name| self.key(name).is_some_and(|key| key.owner() == Some(peer)))
+    }
+
     /// Whether `peer` has neither acknowledged nor refused the creation or the end of a grant.
     pub fn is_grant_on_its_way(&self, peer: &RegionName, key: KeyName, id: GrantId) -> bool {
         let record = match self.ended_range(key, id) {

@@ -30,6 +30,35 @@ fn granted() -> (World, KeyName, [GrantId; 2]) {
     (world, key, ids)
 }
 
+const UPGRADE: Levels = Levels::Range {
+    first: PROTECTION_LEVEL,
+    last: SHARED_GRANTS_LEVEL,
+};
+
+/// Like [`granted`], at a feature level at which only the owner has the grants.
+fn granted_before_upgrade() -> (World, KeyName, [GrantId; 2]) {
+    let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, UPGRADE, Some(2));
+    world.form_council();
+    world.protect(OWNER, true).unwrap();
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    let ids = [(); 2].map(|()| world.create_grant(OWNER, key).unwrap());
+    world.converge();
+    (world, key, ids)
+}
+
+/// Gives a restored region time to catch up, and returns whether it has lifted its fence.
+fn lifts_fence(world: &mut World, here: usize) -> bool {
+    for _ in 0..20 {
+        (0..3).for_each(|region| world.learn_resolution(region));
+        world.lift_fence(here);
+        if !world.regions[here].region().fenced {
+            return true;
+        }
+        world.round();
+    }
+    false
+}
+
 fn live(world: &World, here: usize, key: KeyName) -> BTreeSet<GrantId> {
     let grants = world.regions[here].state.grants_on(key);
     grants.map(|grant| grant.id).collect()
@@ -107,15 +136,7 @@ fn restored_site_stays_fenced_until_its_grants_are_current() {
         for backup in [&backup, &empty] {
             let mut world = world.fork();
             restore(&mut world, here, backup);
-            for _ in 0..20 {
-                (0..3).for_each(|region| world.learn_resolution(region));
-                world.lift_fence(here);
-                if !world.regions[here].region().fenced {
-                    break;
-                }
-                world.round();
-            }
-            assert!(!world.regions[here].region().fenced);
+            assert!(lifts_fence(&mut world, here));
             assert_both_have(&world, key, &[kept, newer]);
 
             fail_back(&mut world);
@@ -179,16 +200,7 @@ fn tombstones_and_outbox_do_not_grow_with_ended_grants() {
 
 #[test]
 fn existing_grants_are_copied_once_both_sites_are_upgraded() {
-    let levels = Levels::Range {
-        first: PROTECTION_LEVEL,
-        last: SHARED_GRANTS_LEVEL,
-    };
-    let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, levels, Some(2));
-    world.form_council();
-    world.protect(OWNER, true).unwrap();
-    let key = world.create_ordinary_key(OWNER).unwrap();
-    let [revoked, kept] = [(); 2].map(|()| world.create_grant(OWNER, key).unwrap());
-    world.converge();
+    let (mut world, key, [revoked, kept]) = granted_before_upgrade();
     assert!(reports_gap(&world, key));
 
     // Nothing waits for a partner that cannot receive grants.
@@ -205,6 +217,30 @@ fn existing_grants_are_copied_once_both_sites_are_upgraded() {
     world.converge();
     assert_both_have(&world, key, &[kept, newer]);
     assert!(!reports_gap(&world, key));
+}
+
+#[test]
+fn owner_that_an_older_release_restores_stays_fenced_until_it_has_the_revocations() {
+    let (mut world, key, [revoked, kept]) = granted_before_upgrade();
+    let backup = world.regions[OWNER].state.clone();
+    world.raise_all(SHARED_GRANTS_LEVEL);
+    world.converge();
+    world.end_grant(OWNER, key, revoked).unwrap();
+    world.converge();
+
+    // A restore starts at the newest level of the release that performs it.
+    world.levels = Levels::fixed(PROTECTION_LEVEL);
+    restore(&mut world, OWNER, &backup);
+    world.levels = UPGRADE;
+    world.pause_grants(PARTNER, OWNER, true).unwrap();
+    assert!(!lifts_fence(&mut world, OWNER));
+    assert!(live(&world, OWNER, key).contains(&revoked));
+
+    world.raise_level(OWNER, SHARED_GRANTS_LEVEL);
+    assert!(!lifts_fence(&mut world, OWNER));
+    world.pause_grants(PARTNER, OWNER, false).unwrap();
+    assert!(lifts_fence(&mut world, OWNER));
+    assert_both_have(&world, key, &[kept]);
 }
 
 #[test]
