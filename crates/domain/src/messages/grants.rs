@@ -2,19 +2,23 @@
 
 use crate::State;
 use crate::feature_level::SHARED_GRANTS_LEVEL;
-use crate::limits::GRANTS_PER_KEY_MAX;
+use crate::limits::{ENDED_RANGES_PER_KEY_MAX, GRANTS_PER_KEY_MAX};
 use crate::model::key::Key;
 use crate::model::multi_region::{
     GrantOutcome, GrantReceipt, GrantRecord, GrantShipment, MultiRegion, RecordId,
 };
 use crate::model::rows::PeerRegion;
 use crate::multi_region::addresses::address_problem;
-use crate::multi_region::grants::is_unused;
+use crate::multi_region::grants::{has_room_for, is_unused};
 use crate::state::LossStatus;
 use crate::state::copies::is_known_to_hold;
 
 /// Both sides of a failover can fill a key's quota, and their grants are then merged.
 const MERGED_GRANTS_PER_KEY_MAX: u64 = 2 * GRANTS_PER_KEY_MAX;
+
+/// A peer could otherwise add ranges without end, by revoking each grant that it adds. This is above the quota of
+/// ranges, so that a peer that fills that quota does not stop the manager's grants.
+const RANGES_BESIDE_NEW_GRANT_MAX: u64 = 2 * ENDED_RANGES_PER_KEY_MAX;
 
 /// Builds the shipment of a record about grants. `None` if it is not due, or if this region may not send yet.
 pub(super) fn ship_grant(state: &State, peer: &PeerRegion, id: &RecordId) -> Option<GrantShipment> {
@@ -92,8 +96,11 @@ pub(crate) fn examine_grant<'a>(
 
     // Any copy may take access away, at any time.
     let grant = match &shipment.record {
-        GrantRecord::Ended(range) if range.is_valid() => return Ok((key, copy)),
-        GrantRecord::Ended(_) => return Err("the range of grants is malformed".to_owned()),
+        GrantRecord::Ended(range) if !range.is_valid() => {
+            return Err("the range of grants is malformed".to_owned());
+        }
+        GrantRecord::Ended(range) if has_room_for(state, *range) => return Ok((key, copy)),
+        GrantRecord::Ended(_) => return Err(too_many_ranges(state, key)),
         GrantRecord::Live(grant) => grant,
     };
 
@@ -116,8 +123,16 @@ pub(crate) fn examine_grant<'a>(
         if state.grant_count_on(&key.name) >= MERGED_GRANTS_PER_KEY_MAX {
             return Err(format!("the key has {MERGED_GRANTS_PER_KEY_MAX} grants here"));
         }
+        if state.ended_range_count(&key.name) >= RANGES_BESIDE_NEW_GRANT_MAX {
+            return Err(too_many_ranges(state, key));
+        }
     }
     Ok((key, copy))
+}
+
+fn too_many_ranges(state: &State, key: &Key) -> String {
+    let count = state.ended_range_count(&key.name);
+    format!("the key has {count} ranges of ended grants here, which is too many")
 }
 
 /// Builds the receipt for a shipment. `None` before bootstrap.

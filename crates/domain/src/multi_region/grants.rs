@@ -11,6 +11,7 @@
 pub(crate) mod queue;
 
 use crate::feature_level::SHARED_GRANTS_LEVEL;
+use crate::limits::ENDED_RANGES_PER_KEY_MAX;
 use crate::model::grant::EndedGrants;
 use crate::model::key::Key;
 use crate::model::rows::{Row, RowKey};
@@ -45,12 +46,8 @@ pub(crate) fn end_range(state: &State, changes: &mut Changes, range: EndedGrants
         has_revoked = true;
     }
 
-    let neighbours = state
-        .ended_grants_until(key, last.next().unwrap_or(last))
-        .rev()
-        .take_while(|other| other.last.next().unwrap_or(other.last) >= first);
     let mut merged = range;
-    for other in neighbours {
+    for other in neighbours(state, range) {
         merged.first = merged.first.min(other.first);
         merged.last = merged.last.max(other.last);
         changes.remove(RowKey::EndedGrants(key, other.first));
@@ -58,4 +55,22 @@ pub(crate) fn end_range(state: &State, changes: &mut Changes, range: EndedGrants
     changes.put(Row::EndedGrants(Arc::new(merged)));
 
     has_revoked
+}
+
+/// The stored ranges that overlap or touch `range`, in descending order.
+fn neighbours(state: &State, range: EndedGrants) -> impl Iterator<Item = EndedGrants> {
+    let EndedGrants { key, first, last } = range;
+    state
+        .ended_grants_until(key, last.next().unwrap_or(last))
+        .rev()
+        .take_while(move |other| other.last.next().unwrap_or(other.last) >= first)
+}
+
+/// Whether a peer's valid range may be stored. The quota never stops one that revokes a live grant, or that needs no
+/// row of its own.
+pub(crate) fn has_room_for(state: &State, range: EndedGrants) -> bool {
+    let EndedGrants { key, first, last } = range;
+    state.ended_range_count(&key) < ENDED_RANGES_PER_KEY_MAX
+        || state.grants.range((key, first)..=(key, last)).next().is_some()
+        || neighbours(state, range).next().is_some()
 }

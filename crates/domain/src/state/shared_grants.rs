@@ -18,6 +18,11 @@ impl State {
         self.ended_grants_until(key, HIGHEST_ID)
     }
 
+    /// The number of [`State::ended_grants`].
+    pub(crate) fn ended_range_count(&self, key: &KeyName) -> u64 {
+        self.derived.ended_ranges_per_key.get(key).copied().unwrap_or(0)
+    }
+
     /// Those of [`State::ended_grants`] that begin at or before `id`.
     pub(crate) fn ended_grants_until(
         &self,

@@ -1,8 +1,10 @@
 //! Grants are found through an index, without scanning all grants of a key.
 
-use crate::model::grant::{Grant, GrantConstraint, GrantPrincipal};
+use crate::limits::ENDED_RANGES_PER_KEY_MAX;
+use crate::model::grant::{EndedGrants, Grant, GrantConstraint, GrantPrincipal};
 use crate::model::key::KeyName;
 use crate::model::rows::Row;
+use crate::multi_region::grants::has_room_for;
 use crate::state::GrantQuery;
 use crate::vocabulary::{AccountId, EncryptionContext, GrantId, GrantOperation, KeyId, Timestamp};
 use crate::{Changes, State};
@@ -141,4 +143,27 @@ fn listing_retirable_grants_examines_a_hidden_key_once() {
     };
     assert_eq!(state.grants_retirable_by("operator", None, is_visible).count(), 2);
     assert_eq!(examined.get(), 3);
+}
+
+#[test]
+fn quota_of_ended_ranges_stops_only_new_ranges_that_revoke_nothing() {
+    let only = |id: GrantId| EndedGrants::only(KeyName::FIRST, id);
+    let numbered = |number: u64| {
+        let mut id = [0; 32];
+        id[24..].copy_from_slice(&number.to_be_bytes());
+        only(GrantId(id))
+    };
+    let live = only(grant(7).id);
+    let unknown = only(grant(8).id);
+
+    let mut state = state_with([grant(7)]);
+    for number in 0..ENDED_RANGES_PER_KEY_MAX {
+        assert!(has_room_for(&state, unknown));
+        let row = Row::EndedGrants(Arc::new(numbered(2 * number)));
+        state.write_row(row.key(), Some(row));
+    }
+
+    assert!(!has_room_for(&state, unknown));
+    assert!(has_room_for(&state, live));
+    assert!(has_room_for(&state, numbered(1)));
 }
