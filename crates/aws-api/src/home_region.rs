@@ -58,7 +58,10 @@ pub(crate) fn pending_identities(state: &State, peer: &RegionName) -> Vec<Identi
                 id: id.bare_id(),
                 revision: revision_of(state, id)?,
             }),
-            RecordId::Key(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
+            RecordId::Key(_)
+            | RecordId::EndedGrants(..)
+            | RecordId::Grant(..)
+            | RecordId::RemainingGrants(..) => None,
         })
         .take(PENDING_IDENTITIES_MAX)
         .collect()

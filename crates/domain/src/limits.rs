@@ -222,6 +222,9 @@ pub const IAM_TEXT_BYTES_MAX: usize = 262_144;
 /// Maximum number of grants per key, as in AWS KMS.
 pub const GRANTS_PER_KEY_MAX: u64 = 50_000;
 
+/// Maximum number of existing grants and ranges of ended grants that one log entry queues for one peer.
+pub const GRANTS_QUEUED_PER_ENTRY_MAX: usize = 256;
+
 /// The number of a key's ranges of ended grants from which a region accepts no more for grants that it does not know.
 /// Correct regions stay below it, because they have about one range for each live or converted grant.
 pub const ENDED_RANGES_PER_KEY_MAX: u64 = 4 * GRANTS_PER_KEY_MAX;

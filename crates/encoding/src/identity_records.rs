@@ -261,9 +261,10 @@ impl Wire for IdentityOutcome {
 /// is their key.
 pub(super) fn record_to_messages(record: &RecordId) -> (Option<pb::KeyName>, Option<pb::IdentityId>) {
     match record {
-        RecordId::Key(key) | RecordId::EndedGrants(key, _) | RecordId::Grant(key, _) => {
-            (Some(key.to_message()), None)
-        }
+        RecordId::Key(key)
+        | RecordId::EndedGrants(key, _)
+        | RecordId::Grant(key, _)
+        | RecordId::RemainingGrants(key, _) => (Some(key.to_message()), None),
         RecordId::Identity(id) => (None, Some(id.to_message())),
     }
 }

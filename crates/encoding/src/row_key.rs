@@ -123,6 +123,11 @@ impl Part for RecordId {
                 key.push_to(bytes);
                 id.push_to(bytes);
             }
+            Self::RemainingGrants(key, first) => {
+                bytes.push(b'u');
+                key.push_to(bytes);
+                first.push_to(bytes);
+            }
         }
     }
 }

@@ -295,10 +295,11 @@ impl Wire for OutboxRow {
 
     fn to_message(&self) -> pb::OutboxRow {
         let (key, identity) = record_to_messages(&self.record);
-        let (grant, ended_grants) = match self.record {
-            RecordId::Grant(_, id) => (Some(id.to_message()), None),
-            RecordId::EndedGrants(_, first) => (None, Some(first.to_message())),
-            RecordId::Key(_) | RecordId::Identity(_) => (None, None),
+        let (grant, ended_grants, remaining_grants) = match self.record {
+            RecordId::Grant(_, id) => (Some(id.to_message()), None, None),
+            RecordId::EndedGrants(_, first) => (None, Some(first.to_message()), None),
+            RecordId::RemainingGrants(_, first) => (None, None, Some(first.to_message())),
+            RecordId::Key(_) | RecordId::Identity(_) => (None, None, None),
         };
         pb::OutboxRow {
             peer: self.peer.to_field(),
@@ -308,16 +309,25 @@ impl Wire for OutboxRow {
             identity,
             grant,
             ended_grants,
+            remaining_grants,
         }
     }
 
     fn from_message(message: pb::OutboxRow, name: &'static str) -> Result<Self, DecodeError> {
         let subject = record_from_messages(message.key, message.identity)?;
-        let record = match (subject, message.grant, message.ended_grants) {
-            (subject, None, None) => subject,
-            (RecordId::Key(key), Some(id), None) => RecordId::Grant(key, Wire::from_message(id, name)?),
-            (RecordId::Key(key), None, Some(first)) => {
+        let record = match (
+            subject,
+            message.grant,
+            message.ended_grants,
+            message.remaining_grants,
+        ) {
+            (subject, None, None, None) => subject,
+            (RecordId::Key(key), Some(id), None, None) => RecordId::Grant(key, Wire::from_message(id, name)?),
+            (RecordId::Key(key), None, Some(first), None) => {
                 RecordId::EndedGrants(key, Wire::from_message(first, name)?)
+            }
+            (RecordId::Key(key), None, None, Some(first)) => {
+                RecordId::RemainingGrants(key, Wire::from_message(first, name)?)
             }
             _ => return Err(DecodeError::NotCanonical),
         };

@@ -98,7 +98,10 @@ struct Marker(RecordId);
 impl fmt::Display for Marker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            RecordId::Key(name) | RecordId::EndedGrants(name, _) | RecordId::Grant(name, _) => {
+            RecordId::Key(name)
+            | RecordId::EndedGrants(name, _)
+            | RecordId::Grant(name, _)
+            | RecordId::RemainingGrants(name, _) => {
                 write!(f, "{name}")
             }
             RecordId::Identity(IdentityId::IamResource(id)) => write!(f, "{id}"),
@@ -156,7 +159,10 @@ impl Resource {
                 managing_region: row.home.clone(),
                 settings: row.settings(),
             }),
-            RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
+            RecordId::Identity(_)
+            | RecordId::EndedGrants(..)
+            | RecordId::Grant(..)
+            | RecordId::RemainingGrants(..) => None,
         }
     }
 

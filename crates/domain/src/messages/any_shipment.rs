@@ -248,7 +248,7 @@ pub fn ship_record<R: Reseal>(
     let shipment = match record {
         RecordId::Key(key) => ship(state, peer, key, reseal)?.map(AnyShipment::Key),
         RecordId::Identity(id) => ship_identity(state, peer, *id, reseal)?.map(AnyShipment::Identity),
-        RecordId::EndedGrants(..) | RecordId::Grant(..) => {
+        RecordId::EndedGrants(..) | RecordId::Grant(..) | RecordId::RemainingGrants(..) => {
             ship_grant(state, peer, record).map(AnyShipment::Grant)
         }
     };

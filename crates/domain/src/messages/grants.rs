@@ -30,7 +30,7 @@ pub(super) fn ship_grant(state: &State, peer: &PeerRegion, id: &RecordId) -> Opt
     let record = match *id {
         RecordId::Grant(key, id) => GrantRecord::Live(Box::new(state.grant(&key, &id)?.as_ref().clone())),
         RecordId::EndedGrants(key, first) => GrantRecord::Ended(state.ended_range(key, first)?),
-        RecordId::Key(_) | RecordId::Identity(_) => return None,
+        RecordId::Key(_) | RecordId::Identity(_) | RecordId::RemainingGrants(..) => return None,
     };
     Some(GrantShipment {
         from: region.name.clone(),

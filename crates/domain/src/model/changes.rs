@@ -6,7 +6,7 @@ use super::rows::{Row, RowKey};
 use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::RecordId;
-use crate::vocabulary::MaterialId;
+use crate::vocabulary::{GrantId, MaterialId, RegionName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -93,6 +93,19 @@ impl Changes {
             _ => None,
         });
         records.collect()
+    }
+
+    /// The outbox entries of the kind [`RecordId::RemainingGrants`] that will be written for `peer`.
+    pub(crate) fn remaining_grants(&self, peer: &RegionName) -> Vec<RecordId> {
+        let lowest = RecordId::RemainingGrants(KeyName::FIRST, GrantId([0; 32]));
+        let mut records = Vec::new();
+        for (key, row) in self.rows.range(RowKey::Outbox(peer.clone(), lowest)..) {
+            match key {
+                RowKey::Outbox(to, record) if to == peer => records.extend(row.is_some().then_some(*record)),
+                _ => break,
+            }
+        }
+        records
     }
 
     pub(crate) fn into_parts(self) -> (BTreeMap<RowKey, Option<Row>>, Vec<Effect>) {

@@ -74,6 +74,7 @@ pub fn due<'a>(
 ) -> impl Iterator<Item = RecordId> + use<'a> {
     let dirty = state
         .outbox_of(peer, None)
+        .take_while(|row| !matches!(row.record, RecordId::RemainingGrants(..)))
         .filter(move |row| row.refusal.as_ref().is_none_or(|r| r.retry_after <= now))
         .filter(move |row| !waits_for_other_record(state, row))
         .map(|row| row.record);

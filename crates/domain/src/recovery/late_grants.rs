@@ -5,7 +5,7 @@
 //! Earlier grants stay, even if no peer had received them.
 
 use crate::model::council::Resolution;
-use crate::model::grant::EndedGrants;
+use crate::model::grant::{EndedGrants, Grant};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::RecordId;
 use crate::model::recovery::RolledBackChanges;
@@ -54,13 +54,19 @@ fn late_grants(state: &State, resolution: &Resolution) -> BTreeSet<(KeyName, Gra
     }
 
     let deadline = motion.time.plus_ms(GRACE_MS);
-    let queued = state.outbox.values().filter_map(|row| match row.record {
-        RecordId::Grant(key, id) => state.grant(&key, &id),
-        _ => None,
-    });
+    let mut queued: Vec<&Arc<Grant>> = Vec::new();
+    for row in state.outbox.values() {
+        match row.record {
+            RecordId::Grant(key, id) => queued.extend(state.grant(&key, &id)),
+            RecordId::RemainingGrants(key, first) => queued.extend(state.grants_from(key, first)),
+            _ => {}
+        }
+    }
+
     // A partner's replica only passes on the grants of other regions.
     let creates_grants = |key: &Arc<Key>| !state.is_partner_copy(key) || !key.is_replica();
     queued
+        .into_iter()
         .filter(|grant| grant.creation_date > deadline && state.key(&grant.key).is_some_and(creates_grants))
         .map(|grant| (grant.key, grant.id))
         .collect()

@@ -71,7 +71,10 @@ impl State {
                 let copy = self.key(name).and_then(|key| key.multi_region.as_deref());
                 copy.is_some_and(|copy| copy.failover.is_some())
             }
-            RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => false,
+            RecordId::Identity(_)
+            | RecordId::EndedGrants(..)
+            | RecordId::Grant(..)
+            | RecordId::RemainingGrants(..) => false,
         };
 
         // The state is changed in place, because a second copy would double the memory of a restore.

@@ -124,7 +124,7 @@ fn remove_ended_grants(state: &State, changes: &mut Changes, key: &Key) {
         let record = RecordId::EndedGrants(name, range.first);
         let mut is_acknowledged = !has_released_copy;
         for peer in state.peers() {
-            is_acknowledged &= state.outbox_row(&peer.name, &record).is_none();
+            is_acknowledged &= !state.is_range_queued(&peer.name, &range);
             changes.remove(RowKey::Outbox(peer.name.clone(), record));
         }
 

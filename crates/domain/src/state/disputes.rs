@@ -52,7 +52,10 @@ impl State {
             RecordId::Identity(IdentityId::IamResource(id)) => {
                 self.iam_resource(&id).map(|row| row.disputes())
             }
-            RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
+            RecordId::Identity(_)
+            | RecordId::EndedGrants(..)
+            | RecordId::Grant(..)
+            | RecordId::RemainingGrants(..) => None,
         };
         disputes.unwrap_or_default()
     }

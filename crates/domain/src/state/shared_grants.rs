@@ -2,12 +2,15 @@
 
 use crate::State;
 use crate::feature_level::SHARED_GRANTS_LEVEL;
-use crate::model::grant::EndedGrants;
+use crate::model::grant::{EndedGrants, Grant};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::RecordId;
 use crate::model::rows::OutboxRow;
 use crate::vocabulary::{GrantId, RegionName};
+use itertools::Itertools;
 use std::collections::BTreeSet;
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
 
 const LOWEST_ID: GrantId = GrantId([0; 32]);
 const HIGHEST_ID: GrantId = GrantId([0xff; 32]);
@@ -65,7 +68,50 @@ impl State {
         row.is_some_and(|row| row.refusal.is_none())
     }
 
-    /// The outbox entries for a key's ended grants.
+    /// A key's live grants from `first` on.
+    pub(crate) fn grants_from(&self, key: KeyName, first: GrantId) -> impl Iterator<Item = &Arc<Grant>> {
+        let rows = self.grants.range((key, first)..=(key, HIGHEST_ID));
+        rows.map(|(_, grant)| grant)
+    }
+
+    /// The records of a key's live and ended grants from `first` on, each with its id, in the order of the ids.
+    pub(crate) fn grant_records_from(
+        &self,
+        key: KeyName,
+        first: GrantId,
+    ) -> impl Iterator<Item = (GrantId, RecordId)> {
+        let live = self
+            .grants_from(key, first)
+            .map(move |grant| (grant.id, RecordId::Grant(key, grant.id)));
+        let ended = self
+            .ended_grants
+            .range((key, first)..=(key, HIGHEST_ID))
+            .map(move |(_, range)| (range.first, RecordId::EndedGrants(key, range.first)));
+        live.merge(ended)
+    }
+
+    /// The outbox entries of the kind [`RecordId::RemainingGrants`] for `peer`, from those of `key` on.
+    pub(crate) fn remaining_grants_from(
+        &self,
+        peer: &RegionName,
+        key: KeyName,
+    ) -> impl Iterator<Item = &OutboxRow> {
+        let first = (peer.clone(), RecordId::RemainingGrants(key, LOWEST_ID));
+        let rows = self.outbox.range((Included(first), Unbounded));
+        rows.map(|(_, row)| &**row)
+            .take_while(move |row| row.peer == *peer)
+    }
+
+    /// Whether an outbox entry for `peer` stands for a range of ended grants.
+    pub(crate) fn is_range_queued(&self, peer: &RegionName, range: &EndedGrants) -> bool {
+        let record = RecordId::EndedGrants(range.key, range.first);
+        let last_to_include = RecordId::RemainingGrants(range.key, range.first);
+        let remaining = self.remaining_grants_from(peer, range.key).next();
+
+        self.outbox_row(peer, &record).is_some() || remaining.is_some_and(|row| row.record <= last_to_include)
+    }
+
+    /// The outbox entries that may stand for a key's ended grants.
     pub(crate) fn queued_ended_grants(
         &self,
         peer: &RegionName,
@@ -73,7 +119,10 @@ impl State {
     ) -> impl Iterator<Item = &OutboxRow> {
         let bound = |id| (peer.clone(), RecordId::EndedGrants(key, id));
         let rows = self.outbox.range(bound(LOWEST_ID)..=bound(HIGHEST_ID));
-        rows.map(|(_, row)| &**row)
+        let remaining = self
+            .remaining_grants_from(peer, key)
+            .take_while(move |row| row.record.key_of_grants() == Some(key));
+        rows.map(|(_, row)| &**row).chain(remaining)
     }
 
     /// The outbox entries for a key's ended and live grants.

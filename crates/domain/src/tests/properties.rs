@@ -228,7 +228,10 @@ fn check_rows_match_their_keys(log: &[Step]) {
                 Row::EncryptionCount(count) => count.key,
                 Row::Grant(grant) => grant.key,
                 Row::Outbox(outbox) => match outbox.record {
-                    RecordId::Key(key) | RecordId::EndedGrants(key, _) | RecordId::Grant(key, _) => key,
+                    RecordId::Key(key)
+                    | RecordId::EndedGrants(key, _)
+                    | RecordId::Grant(key, _)
+                    | RecordId::RemainingGrants(key, _) => key,
                     RecordId::Identity(id) => {
                         assert!(has_row(after, id), "{id} is due and has no row");
                         continue;

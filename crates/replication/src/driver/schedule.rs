@@ -241,6 +241,9 @@ impl Schedule {
 fn stamp_of(state: &State, record: &RecordId) -> Option<RecordStamp> {
     match record {
         RecordId::Key(name) => Some(state.key(name)?.multi_region.as_ref()?.stamp()),
-        RecordId::Identity(_) | RecordId::EndedGrants(..) | RecordId::Grant(..) => None,
+        RecordId::Identity(_)
+        | RecordId::EndedGrants(..)
+        | RecordId::Grant(..)
+        | RecordId::RemainingGrants(..) => None,
     }
 }

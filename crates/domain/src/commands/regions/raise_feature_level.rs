@@ -4,7 +4,7 @@ use crate::commands::Outcome;
 use crate::feature_level::{IAM_LEVEL, SHARED_GRANTS_LEVEL};
 use crate::model::command::RaiseFeatureLevel;
 use crate::model::rows::Row;
-use crate::multi_region::grants::queue::start_sharing_grants;
+use crate::multi_region::grants::queue::{queue_next_page, start_sharing_grants};
 use crate::multi_region::identities::legacy_users::give_access_keys_users;
 use crate::rules::region::current_region;
 use crate::{Changes, Reply, State};
@@ -22,6 +22,7 @@ pub(crate) fn handle(state: &State, command: &RaiseFeatureLevel) -> Outcome {
         if region.feature_level < SHARED_GRANTS_LEVEL && command.level >= SHARED_GRANTS_LEVEL {
             for peer in state.sites() {
                 start_sharing_grants(state, &mut changes, &peer.name);
+                queue_next_page(state, &mut changes, &peer.name);
             }
         }
         region.feature_level = command.level;

@@ -21,13 +21,16 @@ pub enum RecordId {
     EndedGrants(KeyName, GrantId),
     /// A live grant of a protected key.
     Grant(KeyName, GrantId),
+    /// A protected key's live and ended grants from this id on. The entry is never shipped: later log entries replace
+    /// it with the entries of those records.
+    RemainingGrants(KeyName, GrantId),
 }
 
 impl RecordId {
     /// The key, if the record is about its grants.
     pub const fn key_of_grants(&self) -> Option<KeyName> {
         match self {
-            Self::EndedGrants(key, _) | Self::Grant(key, _) => Some(*key),
+            Self::EndedGrants(key, _) | Self::Grant(key, _) | Self::RemainingGrants(key, _) => Some(*key),
             Self::Key(_) | Self::Identity(_) => None,
         }
     }

@@ -1,14 +1,18 @@
 //! Keeps the outbox in line with the grants of protected keys, and with the regions that hold those keys.
+//!
+//! A new copy needs all of a key's grants, which can be too many for one log entry. The outbox therefore gets a single
+//! entry that stands for them, and this and the following log entries each queue one page.
 
 use super::has_shared_grants;
 use crate::feature_level::SHARED_GRANTS_LEVEL;
+use crate::limits::GRANTS_QUEUED_PER_ENTRY_MAX;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::RecordId;
 use crate::model::rows::{OutboxRow, RowKey};
 use crate::multi_region::outbox::mark_dirty;
 use crate::rules::keys::key_after;
 use crate::state::copies::is_known_to_hold;
-use crate::vocabulary::{Epoch, Incarnation, RegionName};
+use crate::vocabulary::{Epoch, GrantId, Incarnation, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
 
@@ -22,6 +26,10 @@ pub(crate) fn queue_changed_grants(state: &State, changes: &mut Changes) {
     let keys: Vec<Arc<Key>> = protected.map(|key| Arc::clone(key)).collect();
     for key in keys {
         follow_holders(state, changes, &key);
+    }
+
+    for peer in state.sites() {
+        queue_next_page(state, changes, &peer.name);
     }
 
     for (record, exists) in changes.grant_records() {
@@ -78,11 +86,46 @@ fn has_protected_copy(key: &Key, peer: &RegionName) -> bool {
 
 /// Queues the live and ended grants of one key for `peer`.
 pub(crate) fn queue_all_grants(state: &State, changes: &mut Changes, key: KeyName, peer: &RegionName) {
-    for range in state.ended_grants(key) {
-        mark_dirty(state, changes, peer, RecordId::EndedGrants(key, range.first));
+    if state.grant_count_on(&key) > 0 || state.ended_range_count(&key) > 0 {
+        mark_dirty(
+            state,
+            changes,
+            peer,
+            RecordId::RemainingGrants(key, GrantId([0; 32])),
+        );
     }
-    for grant in state.grants_on(key) {
-        mark_dirty(state, changes, peer, RecordId::Grant(key, grant.id));
+}
+
+/// Gives the next of the remaining grants their own outbox entries. Their receipts, or else a pulse, cause the log
+/// entry for the page after that.
+pub(crate) fn queue_next_page(state: &State, changes: &mut Changes, peer: &RegionName) {
+    let entry = |record: RecordId| RowKey::Outbox(peer.clone(), record);
+    let mut remaining: Vec<RecordId> = state
+        .remaining_grants_from(peer, KeyName::FIRST)
+        .map(|row| row.record)
+        .filter(|record| changes.pending(&entry(*record)).is_none())
+        .take(GRANTS_QUEUED_PER_ENTRY_MAX)
+        .collect();
+    remaining.extend(changes.remaining_grants(peer));
+
+    let mut queued = 0;
+    for record in remaining {
+        let RecordId::RemainingGrants(name, first) = record else {
+            continue;
+        };
+        changes.remove(entry(record));
+        if !key_after(state, changes, &name).is_some_and(|key| has_protected_copy(&key, peer)) {
+            continue;
+        }
+
+        for (id, next) in state.grant_records_from(name, first) {
+            if queued == GRANTS_QUEUED_PER_ENTRY_MAX {
+                mark_dirty(state, changes, peer, RecordId::RemainingGrants(name, id));
+                return;
+            }
+            mark_dirty(state, changes, peer, next);
+            queued += 1;
+        }
     }
 }
 

@@ -169,11 +169,8 @@ impl Comparison<'_> {
         let is_known =
             self.restored.grant(&key, &last).is_some() || self.restored.ended_range(key, last).is_some();
 
-        let record = RecordId::EndedGrants(key, first);
         let later = self.later;
-        let is_unsent = later
-            .peers()
-            .any(|peer| later.outbox_row(&peer.name, &record).is_some());
+        let is_unsent = later.peers().any(|peer| later.is_range_queued(&peer.name, range));
 
         if is_unsent && !is_known {
             self.found.push(Revocation::Manual(format!(

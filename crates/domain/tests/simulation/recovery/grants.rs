@@ -9,6 +9,7 @@ use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use kms_domain::Command;
 use kms_domain::feature_level::{PROTECTION_LEVEL, SHARED_GRANTS_LEVEL};
+use kms_domain::limits::GRANTS_QUEUED_PER_ENTRY_MAX;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{GrantRecord, GrantShipment};
@@ -216,6 +217,32 @@ fn existing_grants_are_copied_once_both_sites_are_upgraded() {
     world.pause_grants(OWNER, PARTNER, false).unwrap();
     world.converge();
     assert_both_have(&world, key, &[kept, newer]);
+    assert!(!reports_gap(&world, key));
+}
+
+#[test]
+fn one_log_entry_queues_one_page_of_grants() {
+    let (mut world, key, [revoked, kept]) = granted_before_upgrade();
+    let mut ids = vec![kept];
+    for _ in 0..GRANTS_QUEUED_PER_ENTRY_MAX + 20 {
+        ids.push(world.create_grant(OWNER, key).unwrap());
+    }
+
+    // The additional row stands for the remaining grants.
+    let one_page = GRANTS_QUEUED_PER_ENTRY_MAX + 1;
+    world.raise_all(SHARED_GRANTS_LEVEL);
+    assert_eq!(world.regions[OWNER].state.outbox_len(), one_page);
+
+    world.pause_grants(OWNER, PARTNER, true).unwrap();
+    world.end_grant(OWNER, key, revoked).unwrap();
+    assert_eq!(world.regions[OWNER].state.outbox_len(), 0);
+    world.pause_grants(OWNER, PARTNER, false).unwrap();
+    assert_eq!(world.regions[OWNER].state.outbox_len(), one_page);
+    assert!(reports_gap(&world, key));
+
+    world.converge();
+    assert_both_have(&world, key, &ids);
+    assert!(world.regions[PARTNER].state.ended_range(key, revoked).is_some());
     assert!(!reports_gap(&world, key));
 }
 

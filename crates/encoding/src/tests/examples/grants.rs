@@ -74,5 +74,9 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         ("paused-grants", Row::PausedGrants(Arc::new(paused))),
         ("outbox-grant", outbox(RecordId::Grant(key(), FIRST))),
         ("outbox-ended-grants", outbox(RecordId::EndedGrants(key(), FIRST))),
+        (
+            "outbox-remaining-grants",
+            outbox(RecordId::RemainingGrants(key(), FIRST)),
+        ),
     ]
 }
