@@ -18,6 +18,7 @@ use crate::model::multi_region::MultiRegion;
 use crate::model::rows::{Answer, Row, RowKey};
 use crate::multi_region::edits::record_edits;
 use crate::multi_region::grants::queue::queue_changed_grants;
+use crate::multi_region::grants::senders::record_former_primaries;
 use crate::multi_region::keys::kmip::release_confirmed_objects;
 use crate::multi_region::keys::linking::keep_linked;
 use crate::rules::backup::track_waiting_materials;
@@ -152,6 +153,7 @@ impl State {
         keep_linked(self, &proposal.command, &mut changes)?;
         request_dropped_replicas(self, log_index, &mut changes);
         keep_protected(self, log_index, &proposal.command, &mut changes);
+        record_former_primaries(self, &mut changes);
         queue_changed_grants(self, &mut changes);
         release_confirmed_objects(self, &mut changes);
         record_edits(self, &proposal.command, &mut changes);

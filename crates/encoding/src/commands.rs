@@ -122,6 +122,9 @@ fn level_of_row(row: &Row) -> u32 {
         Row::LostRevocation(_) => KEPT_REVOCATIONS_LEVEL,
         Row::EndedGrants(_) | Row::PausedGrants(_) => SHARED_GRANTS_LEVEL,
         Row::Key(key) if key.link().is_some_and(|link| link.last_grant.is_some()) => SHARED_GRANTS_LEVEL,
+        Row::Key(key) if key.link().is_some_and(|link| !link.former_primaries.is_empty()) => {
+            SHARED_GRANTS_LEVEL
+        }
         Row::Aside(row) if row.has_late_grants => SHARED_GRANTS_LEVEL,
         Row::Outbox(row) if row.record.key_of_grants().is_some() => SHARED_GRANTS_LEVEL,
         Row::Key(key) if key.is_disabled_kmip_object() => KEPT_REVOCATIONS_LEVEL,

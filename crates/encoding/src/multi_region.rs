@@ -24,7 +24,7 @@ messages! {
         primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip, is_adopted,
         history,
     } renamed { takeovers => taken };
-    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant };
+    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant, former_primaries };
     SharedDisable => SharedDisable { region, at };
     Linked => Linked { policy, tags, aliases, enabled, disables, protected };
     Takeover => Taken { stamp, rotation, on_demand_count };

@@ -9,6 +9,7 @@ use crate::model::multi_region::{
 };
 use crate::model::rows::PeerRegion;
 use crate::multi_region::addresses::address_problem;
+use crate::multi_region::grants::senders::may_add_grants;
 use crate::multi_region::grants::{has_room_for, is_unused};
 use crate::state::LossStatus;
 use crate::state::copies::is_known_to_hold;
@@ -115,9 +116,9 @@ pub(crate) fn examine_grant<'a>(
         if state.loss_status(from) == LossStatus::Dismissed {
             return Err(format!("the council has dismissed {from}"));
         }
-        if from != owner && state.generation() == 0 {
+        if !may_add_grants(state, key, from) {
             return Err(format!(
-                "only {owner} can add grants to the key before a failover"
+                "{from} is not known here to have managed the key, so it cannot add grants"
             ));
         }
         if state.grant_count_on(&key.name) >= MERGED_GRANTS_PER_KEY_MAX {

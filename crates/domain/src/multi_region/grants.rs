@@ -9,6 +9,7 @@
 //! restore, because it may have forgotten ids.
 
 pub(crate) mod queue;
+pub(crate) mod senders;
 
 use crate::feature_level::SHARED_GRANTS_LEVEL;
 use crate::limits::ENDED_RANGES_PER_KEY_MAX;

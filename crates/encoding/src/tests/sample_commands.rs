@@ -42,7 +42,7 @@ sampled! {
     CreateServiceKey { key, alias }
     CreateKeyFor { owner, key }
     LinkKey { key, links }
-    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant }
+    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant, former_primaries }
     Linked { policy, tags, aliases, enabled, disables, protected }
     CreateKey { name, spec, usage, origin, description, policy, tags, multi_region, material }
     UpdateKeyDescription { key, description }

@@ -27,6 +27,8 @@ pub struct Link {
     pub owner: Option<RegionName>,
     /// The id of the last grant that this incarnation of the region created on a protected key. Regional.
     pub last_grant: Option<GrantId>,
+    /// The partners that this copy of a protected key has known as its primary before the current one. Regional.
+    pub former_primaries: Vec<RegionName>,
 }
 
 /// The additional settings in the record of a linked primary.

@@ -223,6 +223,7 @@ fn with_linked_settings(state: &State, key: &Key, link: &Link, linked: &Linked) 
         has_disabled: link.has_disabled && !may_enable,
         disables: link.disables.clone(),
         owner: None,
+        former_primaries: Vec::new(),
         ..*link
     }));
     following

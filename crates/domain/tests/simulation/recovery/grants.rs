@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 
 const OWNER: usize = 0;
 const PARTNER: usize = 1;
+const THIRD: usize = 2;
 
 /// Returns two sites and a witness, with a protected key that has two grants.
 fn granted() -> (World, KeyName, [GrantId; 2]) {
@@ -270,36 +271,85 @@ fn owner_that_an_older_release_restores_stays_fenced_until_it_has_the_revocation
     assert_both_have(&world, key, &[kept]);
 }
 
-#[test]
-fn successor_of_a_retired_owner_refuses_its_grants_and_reports_gaps() {
+/// Returns three sites that all hold a key with one grant.
+fn three_sites() -> (World, KeyName, GrantId) {
     let mut world = installation(1, 3, None);
     for here in 0..3 {
         world.protect(here, true).unwrap();
     }
     let key = world.create_ordinary_key(OWNER).unwrap();
-    let kept = world.create_grant(OWNER, key).unwrap();
+    let id = world.create_grant(OWNER, key).unwrap();
     world.converge();
+    (world, key, id)
+}
+
+/// Whether region `to` would store a grant from region `from` that no region has created.
+fn accepts_invented_grant(world: &World, key: KeyName, from: usize, to: usize) -> bool {
+    let mut world = world.fork();
+    let receiver = &world.regions[to];
+    let id = GrantId([7; 32]);
+    let grant = Grant {
+        id,
+        ..Grant::clone(receiver.state.grants_on(key).next().unwrap())
+    };
+    let shipment = GrantShipment {
+        from: world.regions[from].name.clone(),
+        from_incarnation: world.regions[from].region().incarnation,
+        to: receiver.name.clone(),
+        generation: receiver.state.generation(),
+        record: GrantRecord::Live(Box::new(grant)),
+    };
+
+    world
+        .propose_now(to, Command::AcceptGrant(Box::new(shipment)))
+        .unwrap();
+    live(&world, to, key).contains(&id)
+}
+
+#[test]
+fn partner_that_never_managed_a_key_adds_no_grant_after_the_failback() {
+    let (mut world, key, _) = three_sites();
+    world.regions[OWNER].cut_off = true;
+    promote(&mut world, OWNER, [PARTNER, THIRD]);
+    fail_back(&mut world);
+
+    assert!(!accepts_invented_grant(&world, key, THIRD, OWNER));
+    assert!(!accepts_invented_grant(&world, key, THIRD, PARTNER));
+    assert!(accepts_invented_grant(&world, key, PARTNER, OWNER));
+}
+
+#[test]
+fn loss_of_a_partner_lets_no_other_partner_add_grants() {
+    let (mut world, key, _) = three_sites();
+    world.regions[THIRD].cut_off = true;
+    promote(&mut world, THIRD, [PARTNER, OWNER]);
+
+    assert!(!accepts_invented_grant(&world, key, PARTNER, OWNER));
+    assert!(accepts_invented_grant(&world, key, OWNER, PARTNER));
+}
+
+#[test]
+fn grant_that_only_a_third_site_received_reaches_the_successor() {
+    let (mut world, key, first) = three_sites();
+    let second = world.create_grant(OWNER, key).unwrap();
+    world.deliver_due(OWNER, THIRD);
+    assert_eq!(live(&world, PARTNER, key), [first].into());
+
+    world.regions[OWNER].cut_off = true;
+    promote(&mut world, OWNER, [PARTNER, THIRD]);
+    assert_eq!(live(&world, PARTNER, key), [first, second].into());
+}
+
+#[test]
+fn successor_of_a_retired_owner_refuses_its_grants_and_reports_gaps() {
+    let (mut world, key, kept) = three_sites();
     promote(&mut world, OWNER, [1, 2]);
     dismiss_owner(&mut world);
 
-    let owner = world.regions[OWNER].name.clone();
-    let successor = &world.regions[PARTNER];
-    let grant = Grant {
-        id: GrantId([7; 32]),
-        ..Grant::clone(successor.state.grant(&key, &kept).unwrap())
-    };
-    let shipment = GrantShipment {
-        from: owner.clone(),
-        from_incarnation: world.regions[OWNER].region().incarnation,
-        to: successor.name.clone(),
-        generation: successor.state.generation(),
-        record: GrantRecord::Live(Box::new(grant)),
-    };
-    world
-        .propose_now(PARTNER, Command::AcceptGrant(Box::new(shipment)))
-        .unwrap();
+    assert!(!accepts_invented_grant(&world, key, OWNER, PARTNER));
     assert_eq!(live(&world, PARTNER, key), [kept].into());
 
+    let owner = world.regions[OWNER].name.clone();
     world.propose_now(PARTNER, Command::UnpairRegion(owner)).unwrap();
     world.create_grant(PARTNER, key).unwrap();
     let gaps = world.regions[PARTNER]

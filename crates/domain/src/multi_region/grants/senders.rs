@@ -1,0 +1,84 @@
+//! Decides from which regions a new grant is accepted.
+//!
+//! Only a site that manages a key creates grants on it, and it sends each to every copy. Another holder is therefore
+//! believed only if a manager may be unable to do so. That holder may then have the only copy of a grant, which must
+//! neither be lost nor stay hidden from the key's manager.
+
+use crate::feature_level::SHARED_GRANTS_LEVEL;
+use crate::model::key::Key;
+use crate::state::copies::last_holders;
+use crate::vocabulary::RegionName;
+use crate::{Changes, State};
+use itertools::Itertools;
+use std::sync::Arc;
+
+/// Whether `sender`, which holds a copy of the protected key, may add a grant that is unknown here.
+pub(crate) fn may_add_grants(state: &State, key: &Key, sender: &RegionName) -> bool {
+    if state.generation() == 0 {
+        return key.owner() == Some(sender);
+    }
+
+    let managers = managers_of(key);
+    if managers.contains(&sender) {
+        return true;
+    }
+
+    // A split brain has managers that the winning side never hears of.
+    let had_split_brain = state
+        .resolutions
+        .values()
+        .any(|resolution| resolution.motion.is_break_glass());
+    let was_erased_here = state.tombstone(&key.name).is_some();
+    had_split_brain || was_erased_here || managers.iter().any(|manager| may_lack_grants(state, manager))
+}
+
+/// The regions that are known here to manage the key, or to have managed it. A region may repeat.
+fn managers_of(key: &Key) -> Vec<&RegionName> {
+    let mut managers = Vec::from_iter(key.owner());
+    if let Some(link) = key.link() {
+        managers.extend(&link.former_primaries);
+    }
+    if let Some(copy) = key.multi_region.as_deref() {
+        managers.extend(last_holders(copy));
+        managers.extend(copy.takeovers.iter().map(|takeover| &takeover.stamp.epoch.region));
+    }
+    managers
+}
+
+/// Whether a manager is lost, or was dismissed, restored or re-created.
+fn may_lack_grants(state: &State, manager: &RegionName) -> bool {
+    let has_one_incarnation = state
+        .resolutions
+        .values()
+        .filter_map(|resolution| resolution.motion.member(manager))
+        .map(|member| member.incarnation)
+        .all_equal();
+
+    state.is_lost(manager) || !state.is_member(manager) || state.was_restored(manager) || !has_one_incarnation
+}
+
+/// Remembers each partner that ceases to be a key's primary, because it may have grants that it has yet to send.
+pub(crate) fn record_former_primaries(state: &State, changes: &mut Changes) {
+    if !state.has_level(SHARED_GRANTS_LEVEL) {
+        return;
+    }
+
+    for key in changes.keys_mut().filter(|key| key.owner().is_some()) {
+        let Some(former) = state.key(&key.name).and_then(|held| primary_of(held)) else {
+            continue;
+        };
+        if primary_of(key) == Some(former) || key.owner() == Some(former) {
+            continue;
+        }
+
+        if let Some(link) = Arc::make_mut(key).link_mut()
+            && !link.former_primaries.contains(former)
+        {
+            link.former_primaries.push(former.clone());
+        }
+    }
+}
+
+fn primary_of(key: &Key) -> Option<&RegionName> {
+    Some(&key.multi_region.as_deref()?.epoch.region)
+}
