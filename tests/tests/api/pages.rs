@@ -141,6 +141,17 @@ async fn small_pages_add_up_to_the_whole_listing() -> anyhow::Result<()> {
     let members: Vec<_> = members.iter().map(|user| &user["UserName"]).collect();
     assert_eq!(json!(members), json!(["0", "a", "A-1", "b", "PowerUser", "Z"]));
 
+    // A grant is listed under its grantee's current name only.
+    for (name, expected) in [("0", 1), ("c", 0), ("a", 1)] {
+        let request = v1::ListGrantsRequest {
+            key_id: granted.clone(),
+            grantee_principal: Some(format!("arn:aws:iam::{ACCOUNT}:user/{name}")),
+            ..Default::default()
+        };
+        let listed = kms.list_grants(request).await?.into_inner().grants;
+        assert_eq!(listed.len(), expected, "{name}: {listed:?}");
+    }
+
     let count = NAMES.len();
     for (action, parameters, least) in [
         ("ListUsers", &[][..], count),
