@@ -26,14 +26,13 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use http_body_util::Full;
-use hyper::body::Incoming;
 use kms_authz::{Action, Context};
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_iam::web_identity::WebIdentities;
 use kms_service::call::{CALL_DURATION_MAX, random_label};
 use kms_service::stand_in::Routing;
 use kms_service::{Call, CallAction, RequestId, Service, TimedView};
-use kms_transport::http::{BodyError, BodyLimits, HandledRequest, ReadBody, RequestHandler};
+use kms_transport::http::{BodyError, BodyLimits, HandledRequest, ReadBody, RequestBody, RequestHandler};
 use scopes::OtherScope;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -473,7 +472,7 @@ pub(crate) fn parse_request_head(
 impl RequestHandler for AwsApi {
     fn handle(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         from: SocketAddr,
     ) -> impl Future<Output = HandledRequest> + Send {
         self.respond(request, from, None)

@@ -13,11 +13,10 @@ use http::header::{ACCEPT, ACCEPT_ENCODING, ALLOW, CONTENT_ENCODING, CONTENT_TYP
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
-use hyper::body::Incoming;
 use kms_console::{Assets, Site, is_own_host, security_headers};
 use kms_domain::vocabulary::RegionName;
 use kms_platform::config::{Config, Console, Mode, Origin};
-use kms_transport::http::{HandledRequest, RequestHandler};
+use kms_transport::http::{HandledRequest, RequestBody, RequestHandler};
 use serde_json::json;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -51,7 +50,7 @@ impl<A> WithConsole<A> {
 impl<A: RequestHandler> RequestHandler for WithConsole<A> {
     fn handle(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         from: SocketAddr,
     ) -> impl Future<Output = HandledRequest> + Send {
         match &self.console {

@@ -53,14 +53,17 @@ impl KmipServer {
     }
 
     /// Serves connections until the server is stopped, and then finishes the messages in flight.
-    pub async fn serve(self, mut connections: mpsc::Receiver<Connection<Client>>) {
+    pub async fn serve<S>(self, mut connections: mpsc::Receiver<Connection<Client, S>>)
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
         let server = Arc::new(self);
         let mut tasks = JoinSet::new();
         while let Some(Some(connection)) = server.stop.run_until_cancelled(connections.recv()).await {
             while tasks.try_join_next().is_some() {}
             let server = Arc::clone(&server);
             tasks.spawn(async move {
-                let (mut stream, client, _permit) = connection.into_parts();
+                let (mut stream, client) = connection.into_parts();
                 if let Err(error) = server.converse(&mut stream, &client).await {
                     tracing::debug!(peer = %client.address, %error, "KMIP connection ended");
                 }

@@ -9,7 +9,6 @@ use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -18,9 +17,8 @@ const VERSION_1_PREFIX: &[u8] = b"PROXY TCP";
 const FIXED_BYTES: usize = 16;
 /// The limit for the addresses and extensions.
 const REST_BYTES_MAX: usize = 4_096;
-/// How long to look for an unexpected header, which a balancer sends as soon as it has connected. This only
-/// improves the log: a later header is rejected as invalid TLS or HTTP.
-const UNEXPECTED_HEADER_WAIT: Duration = Duration::from_millis(100);
+/// How many of a connection's first bytes [`Balancers::permits_start`] needs.
+pub const HEADER_START_BYTES: usize = SIGNATURE.len();
 
 /// The networks of the load balancers in front of one listener.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -73,41 +71,43 @@ impl Balancers {
     pub async fn client_address(
         &self,
         listener: &'static str,
-        socket: &mut TcpStream,
+        socket: &mut (impl AsyncRead + Unpin),
         peer: SocketAddr,
         max_wait: Duration,
     ) -> Option<SocketAddr> {
-        let source = if self.contains(peer.ip()) {
-            timeout(max_wait, read_source(socket))
-                .await
-                .unwrap_or(Err(HeaderError::Missing))
-        } else if starts_with_header(socket).await {
-            Err(HeaderError::Unexpected)
-        } else {
-            Ok(None)
-        };
-        match source {
+        if !self.contains(peer.ip()) {
+            return Some(peer);
+        }
+
+        let source = timeout(max_wait, read_source(socket)).await;
+        match source.unwrap_or(Err(HeaderError::Missing)) {
             Ok(source) => return Some(source.unwrap_or(peer)),
             // TCP health checks end in this way.
             Err(reason @ HeaderError::Closed) => {
                 tracing::debug!(listener, %peer, %reason, "connection closed")
             }
-            Err(reason) => {
-                metrics::counter!("kms_connections_refused_total", "listener" => listener, "reason" => "proxy")
-                    .increment(1);
-                // Without the port, the log suppresses the repetitions.
-                tracing::warn!(listener, peer = %peer.ip(), %reason, "connection rejected");
-            }
+            Err(reason) => report_rejection(listener, peer, &reason),
         }
         None
     }
+
+    /// Returns false, after logging the reason, if `peer` is not a balancer but its first bytes are a header.
+    /// This only improves the log: a header would otherwise be rejected as invalid TLS or HTTP.
+    pub fn permits_start(&self, listener: &'static str, start: &[u8], peer: SocketAddr) -> bool {
+        let is_header = start.starts_with(SIGNATURE) || start.starts_with(VERSION_1_PREFIX);
+        if is_header && !self.contains(peer.ip()) {
+            report_rejection(listener, peer, &HeaderError::Unexpected);
+            return false;
+        }
+        true
+    }
 }
 
-async fn starts_with_header(socket: &TcpStream) -> bool {
-    let mut start = [0; FIXED_BYTES];
-    // After a failure the buffer has only zeros, and the next read reports the error.
-    let _ = timeout(UNEXPECTED_HEADER_WAIT, socket.peek(&mut start)).await;
-    start.starts_with(SIGNATURE) || start.starts_with(VERSION_1_PREFIX)
+fn report_rejection(listener: &'static str, peer: SocketAddr, reason: &HeaderError) {
+    metrics::counter!("kms_connections_refused_total", "listener" => listener, "reason" => "proxy")
+        .increment(1);
+    // Without the port, the log suppresses the repetitions.
+    tracing::warn!(listener, peer = %peer.ip(), %reason, "connection rejected");
 }
 
 /// Reads exactly one header. It has no source if the balancer connects on its own behalf.

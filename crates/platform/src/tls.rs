@@ -21,7 +21,7 @@ mod revocation;
 #[cfg(test)]
 mod tests;
 
-pub use accept::{Connection, Identify, incoming};
+pub use accept::{Connection, Identify, PeerAuthenticator};
 pub use coalesce::CoalescingStream;
 pub(crate) use credentials::certificates;
 pub use credentials::{

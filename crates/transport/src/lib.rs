@@ -3,5 +3,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod admission;
 pub mod grpc;
 pub mod http;
+pub mod mutual_tls;

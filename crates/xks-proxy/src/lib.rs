@@ -16,7 +16,6 @@ use http::header::{ALLOW, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
-use hyper::body::Incoming;
 use kms_authz::{Caller, Context};
 use kms_domain::State;
 use kms_domain::model::proxy_store::ProxyStore;
@@ -25,7 +24,7 @@ use kms_platform::config::{Config, XksListener};
 use kms_platform::identity::proxy_store_arn;
 use kms_platform::readiness::{Readiness, ReadinessStatus};
 use kms_service::{Service, TimedView};
-use kms_transport::http::{BodyLimits, HandledRequest, RequestHandler};
+use kms_transport::http::{BodyLimits, HandledRequest, RequestBody, RequestHandler};
 use kms_xks::ErrorName;
 use kms_xks::messages::Operation;
 use kms_xks::proxy::{PresentedSignature, REQUEST_BYTES_MAX, Rejection, Route};
@@ -98,7 +97,7 @@ impl XksProxy {
 
     async fn execute(
         &self,
-        (parts, body): (Parts, Incoming),
+        (parts, body): (Parts, RequestBody),
         from: SocketAddr,
         progress: &mut Progress,
     ) -> Result<Response<Bytes>, Rejection> {
@@ -175,7 +174,7 @@ impl XksProxy {
 }
 
 impl RequestHandler for XksProxy {
-    async fn handle(&self, request: Request<Incoming>, from: SocketAddr) -> HandledRequest {
+    async fn handle(&self, request: Request<RequestBody>, from: SocketAddr) -> HandledRequest {
         let mut progress = Progress::default();
         let response = if request.method() == Method::GET && request.uri().path() == PING_PATH {
             self.ping()

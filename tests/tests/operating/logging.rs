@@ -108,6 +108,7 @@ async fn first_start_is_quiet_and_member_outage_is_logged_once() -> anyhow::Resu
             "in plain HTTP",
             "(development mode)",
             "raise LimitNOFILE",
+            "raise net.core.somaxconn",
         ];
         let mut warnings = log_lines(&cluster, node, " WARN ")?;
         warnings.retain(|line| !known.iter().any(|text| line.contains(text)));

@@ -48,11 +48,11 @@ impl Default for Consensus {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// The maximum number of open connections per listener. Further ones are closed immediately.
+    /// The maximum number of connections that a listener serves at a time. As many again may wait.
     pub connections_max: usize,
-    /// The maximum number of concurrent TLS handshakes per listener.
+    /// The maximum number of TLS handshakes per listener that compete with other work for the processors.
     pub handshakes_max: usize,
-    /// The timeout for a TLS handshake, in milliseconds.
+    /// How long the node waits for a client during a TLS handshake, in milliseconds.
     pub handshake_ms_max: u64,
     /// The maximum number of concurrent HTTP/2 streams per connection.
     pub streams_per_connection_max: u32,

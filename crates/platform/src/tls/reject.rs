@@ -11,9 +11,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::convert::Infallible;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio_rustls::server::TlsStream;
 use tonic::Status;
 
 /// The maximum number of rejected connections that one listener responds to at a time. Others are just
@@ -26,7 +25,7 @@ const REJECTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Responds to every request on `stream` with PERMISSION_DENIED and `reason`, until the peer disconnects or
 /// [`REJECTION_TIMEOUT`] passes.
 pub(super) async fn serve_rejection(
-    stream: TlsStream<TcpStream>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     reason: String,
     _permit: OwnedSemaphorePermit,
 ) {

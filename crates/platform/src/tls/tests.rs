@@ -4,11 +4,11 @@ mod failures;
 mod revocation;
 
 use super::*;
-use crate::config::{Limits, Mode};
+use crate::config::Mode;
 use crate::identity::{
     Identity, IdentityError, Subject, node_dns_name, region_dns_name, {self},
 };
-use crate::testing::{Authority, HOUR_MS, Issued, LONG_WAIT, listener_files, write_key};
+use crate::testing::{Authority, Issued, LONG_WAIT, listener_files, write_key};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
@@ -16,8 +16,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kms_domain::vocabulary::{NodeId, RegionName};
 use std::path::Path;
 use std::sync::Arc;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
 use tonic::service::Routes;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
@@ -43,32 +44,36 @@ fn loaded(folder: &Path, name: &str, issued: &Issued, ca_pem: &str) -> Arc<Reloa
 
 /// Serves the health service to nodes of the cluster `local`, and returns its address.
 async fn serve(tls: Arc<ReloadingTls>) -> String {
-    serve_with_handshake_timeout(tls, HOUR_MS).await
-}
-
-async fn serve_with_handshake_timeout(tls: Arc<ReloadingTls>, handshake_ms_max: u64) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let identify: Identify<(RegionName, NodeId)> = Arc::new(|_, chain, _| identity::node("local", chain));
-    let limits = Limits {
-        handshake_ms_max,
-        ..Limits::default()
-    };
-    let mut connections = incoming("test", listener, tls, identify, &limits, Default::default());
+    let authenticator = Arc::new(PeerAuthenticator::new("test", Arc::clone(&tls), identify));
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter
         .set_service_status("", tonic_health::ServingStatus::Serving)
         .await;
     let routes = Routes::new(health);
     tokio::spawn(async move {
-        while let Some(connection) = connections.recv().await {
-            tokio::spawn(serve_connection(connection, routes.clone()));
+        while let Ok((socket, peer)) = listener.accept().await {
+            socket.set_nodelay(true).unwrap();
+            let handshake = TlsAcceptor::from(tls.server_config()).accept(socket);
+            let authenticator = Arc::clone(&authenticator);
+            let routes = routes.clone();
+            tokio::spawn(async move {
+                let Ok(stream) = handshake.await else {
+                    return;
+                };
+                let Ok(connection) = authenticator.authenticate(stream, peer) else {
+                    return;
+                };
+                serve_connection(connection, routes).await;
+            });
         }
     });
     address
 }
 
-async fn serve_connection(connection: Connection<(RegionName, NodeId)>, routes: Routes) {
+async fn serve_connection(connection: Connection<(RegionName, NodeId), TcpStream>, routes: Routes) {
     let service = service_fn(move |request: http::Request<Incoming>| routes.clone().call(request));
     let server = http2::Builder::new(TokioExecutor::new());
     // The tests observe a failed connection from the client's side.
@@ -144,7 +149,7 @@ async fn peer_without_a_certificate_is_rejected() {
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
-    let socket = tokio::net::TcpStream::connect(&address).await.unwrap();
+    let socket = TcpStream::connect(&address).await.unwrap();
     let name = node_dns_name("local", &region(), 1).try_into().unwrap();
     // In TLS 1.3 the client's handshake completes before the server checks it, so the rejection arrives on
     // the first read.
@@ -157,20 +162,6 @@ async fn peer_without_a_certificate_is_rejected() {
         let answer = timeout(LONG_WAIT, read).await.unwrap();
         assert!(answer.is_err(), "{answer:?}");
     }
-}
-
-#[tokio::test]
-async fn idle_connection_is_closed_at_handshake_timeout() {
-    let folder = tempfile::tempdir().unwrap();
-    let authority = Authority::new("test");
-    let issued = node_certificate(&authority, 1);
-    let server = loaded(folder.path(), "server", &issued, &authority.pem());
-    let address = serve_with_handshake_timeout(server, 100).await;
-    let mut socket = tokio::net::TcpStream::connect(&address).await.unwrap();
-    let mut buffer = [0; 64];
-    let read = tokio::io::AsyncReadExt::read(&mut socket, &mut buffer);
-    let read = timeout(LONG_WAIT, read).await.unwrap();
-    assert!(matches!(read, Ok(0) | Err(_)));
 }
 
 #[tokio::test]

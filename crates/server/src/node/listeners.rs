@@ -1,6 +1,7 @@
 //! Opens the node's listeners, and defines the services that each one offers and the clients that it admits.
 
 use super::health::HealthService;
+use super::open_files::{capacity_for_callers, capacity_for_peers};
 use super::start::replication_limits;
 use super::{NodeError, Readiness, Running};
 use kms_admin::{AdminParts, AdminService};
@@ -9,13 +10,13 @@ use kms_grpc_api::KmsService;
 use kms_iam::web_identity::WebIdentities;
 use kms_keyring::Keyring;
 use kms_kmip_api::{ForwardedChanges, KmipServer};
-use kms_platform::config::HttpListener;
+use kms_platform::config::{HttpListener, Limits};
 use kms_platform::identity::{
     IdentityError, Peer, {self},
 };
 use kms_platform::proxy_protocol::Balancers;
 use kms_platform::restart_check::RestartCheck;
-use kms_platform::tls::{Identify, ReloadingTls, incoming};
+use kms_platform::tls::{Identify, ReloadingTls};
 use kms_raft::CallingNode;
 use kms_replication::{CallingRegion, ForwardedRequestHandler, ReceiverOptions};
 use kms_service::audit::{Audit, TrailService};
@@ -23,14 +24,15 @@ use kms_service::unflushed_uses::UsageService;
 use kms_service::{Service, ServiceParts};
 use kms_tasks::backup::SharingService;
 use kms_tasks::hierarchy::TransferService;
+use kms_transport::admission::{Capacity, Listener};
 use kms_transport::grpc::{
     Handler, MessageLimits, Router, {self},
 };
 use kms_transport::http::{BodyLimits, HttpServer};
+use kms_transport::mutual_tls::incoming;
 use kms_xks_proxy::XksProxy;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -59,7 +61,7 @@ pub(super) struct Listeners {
 }
 
 /// Opens all listeners. The Raft listener is first, because other nodes may be waiting for this node's vote.
-pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
+pub(super) fn listen(running: &Running) -> Result<Listeners, NodeError> {
     let mut listeners = Listeners {
         public: Vec::new(),
         internal: Vec::new(),
@@ -68,7 +70,7 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     };
 
     let stop = &listeners.stop_internal;
-    listeners.internal.push(raft(running, stop.clone()).await?);
+    listeners.internal.push(raft(running, stop.clone())?);
 
     let service = service(running);
     let http = running.config.http.as_ref();
@@ -76,25 +78,19 @@ pub(super) async fn listen(running: &Running) -> Result<Listeners, NodeError> {
     let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
     listeners
         .internal
-        .push(replication(running, &service, forwarded_requests, stop.clone()).await?);
+        .push(replication(running, &service, forwarded_requests, stop.clone())?);
 
     let stop = &listeners.stop_public;
     listeners
         .public
-        .push(admin(running, Arc::clone(&service), stop.clone()).await?);
-    listeners
-        .public
-        .extend(xks(running, &service, stop.clone()).await?);
-    listeners
-        .public
-        .extend(kmip(running, &service, stop.clone()).await?);
-    listeners
-        .public
-        .push(client(running, service, stop.clone()).await?);
+        .push(admin(running, Arc::clone(&service), stop.clone())?);
+    listeners.public.extend(xks(running, &service, stop.clone())?);
+    listeners.public.extend(kmip(running, &service, stop.clone())?);
+    listeners.public.push(client(running, service, stop.clone())?);
     if let Some((http, api)) = http {
         listeners
             .public
-            .push(aws_clients(running, http, api, stop.clone()).await?);
+            .push(aws_clients(running, http, api, stop.clone())?);
     }
     Ok(listeners)
 }
@@ -180,7 +176,7 @@ fn aws_api(running: &Running, http: &HttpListener, service: Arc<Service>) -> Aws
     )
 }
 
-async fn aws_clients(
+fn aws_clients(
     running: &Running,
     http: &HttpListener,
     api: Arc<AwsApi>,
@@ -191,14 +187,14 @@ async fn aws_clients(
     if tls.is_none() {
         tracing::warn!(address = %http.listen, "serving the AWS API in plain HTTP, without TLS");
     }
-    let listener = bind("http", http.listen).await?;
+    let listener = bind("http", http.listen, capacity_for_callers(&running.config), limits)?;
     let listening = HttpServer::new("http", WithConsole::new(api, &running.config), tls, limits)
         .behind(http.proxy_protocol_from.clone());
     Ok(tokio::spawn(listening.serve(listener, stop)))
 }
 
 /// Opens the listener of the XKS proxy, if it is configured.
-async fn xks(
+fn xks(
     running: &Running,
     service: &Arc<Service>,
     stop: CancellationToken,
@@ -214,14 +210,14 @@ async fn xks(
         running.raft.clone(),
         running.readiness.clone(),
     );
-    let listener = bind("xks", xks.listen).await?;
+    let listener = bind("xks", xks.listen, capacity_for_callers(config), &config.limits)?;
     let listening =
         HttpServer::new("xks", proxy, Some(tls), &config.limits).behind(xks.proxy_protocol_from.clone());
     Ok(Some(tokio::spawn(listening.serve(listener, stop))))
 }
 
 /// Opens the KMIP listener, if it is configured.
-async fn kmip(
+fn kmip(
     running: &Running,
     service: &Arc<Service>,
     stop: CancellationToken,
@@ -240,9 +236,8 @@ async fn kmip(
         Ok(Peer { identity, address })
     });
 
-    let socket = bind("kmip", kmip.listen).await?;
+    let socket = bind("kmip", kmip.listen, capacity_for_callers(config), &config.limits)?;
     let connections = incoming(
-        "kmip",
         socket,
         tls,
         identify,
@@ -253,7 +248,7 @@ async fn kmip(
     Ok(Some(tokio::spawn(server.serve(connections))))
 }
 
-async fn client(
+fn client(
     running: &Running,
     service: Arc<Service>,
     stop: CancellationToken,
@@ -267,6 +262,7 @@ async fn client(
     let listener = GrpcListener {
         name: "client",
         address: running.config.client.listen,
+        capacity: capacity_for_callers(&running.config),
         tls: &running.tls.client,
         balancers: running.config.client.proxy_protocol_from.clone(),
         messages: MessageLimits::public(&running.config.limits),
@@ -278,10 +274,9 @@ async fn client(
         running,
         stop,
     )
-    .await
 }
 
-async fn admin(
+fn admin(
     running: &Running,
     service: Arc<Service>,
     stop: CancellationToken,
@@ -313,6 +308,7 @@ async fn admin(
     let listener = GrpcListener {
         name: "admin",
         address: running.config.admin.listen,
+        capacity: capacity_for_peers(&running.config),
         tls: &running.tls.admin,
         balancers: Balancers::default(),
         messages: MessageLimits::public(&running.config.limits),
@@ -324,10 +320,9 @@ async fn admin(
         running,
         stop,
     )
-    .await
 }
 
-async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
     let trails = TrailService::server(Arc::clone(&running.audit));
     let usage = UsageService::server(running.raft.clone(), Arc::clone(&running.usage));
     let routes = standard_routes(RAFT, &[], &running.readiness)
@@ -356,6 +351,7 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
     let listener = GrpcListener {
         name: "raft",
         address: running.config.raft.listen,
+        capacity: capacity_for_peers(&running.config),
         tls: &running.tls.raft,
         balancers: Balancers::default(),
         messages: MessageLimits::internal(),
@@ -367,10 +363,9 @@ async fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<(
         running,
         stop,
     )
-    .await
 }
 
-async fn replication(
+fn replication(
     running: &Running,
     service: &Arc<Service>,
     forwarded_requests: Option<Arc<AwsApi>>,
@@ -412,11 +407,12 @@ async fn replication(
     let listener = GrpcListener {
         name: "replication",
         address: running.config.replication.listen,
+        capacity: capacity_for_peers(&running.config),
         tls: &running.tls.replication,
         balancers: Balancers::default(),
         messages: MessageLimits::internal(),
     };
-    serve(listener, identify, Router::new(routes), running, stop).await
+    serve(listener, identify, Router::new(routes), running, stop)
 }
 
 /// Returns the services of every gRPC listener: health, and versions v1 and v1alpha of reflection. Reflection
@@ -450,12 +446,13 @@ pub(super) fn standard_routes(
 struct GrpcListener<'a> {
     name: &'static str,
     address: SocketAddr,
+    capacity: Capacity,
     tls: &'a Arc<ReloadingTls>,
     balancers: Balancers,
     messages: MessageLimits,
 }
 
-async fn serve<I>(
+fn serve<I>(
     listener: GrpcListener<'_>,
     identify: Identify<I>,
     handler: impl Handler<I>,
@@ -466,9 +463,8 @@ where
     I: Clone + Send + Sync + 'static,
 {
     let limits = &running.config.limits;
-    let socket = bind(listener.name, listener.address).await?;
+    let socket = bind(listener.name, listener.address, listener.capacity, limits)?;
     let connections = incoming(
-        listener.name,
         socket,
         Arc::clone(listener.tls),
         identify,
@@ -480,14 +476,17 @@ where
 }
 
 /// Binds a listener's address and logs it.
-pub(super) async fn bind(listener: &'static str, address: SocketAddr) -> Result<TcpListener, NodeError> {
-    let bound = TcpListener::bind(address)
-        .await
-        .map_err(|source| NodeError::Listen {
-            listener,
-            address,
-            source,
-        })?;
+pub(super) fn bind(
+    listener: &'static str,
+    address: SocketAddr,
+    capacity: Capacity,
+    limits: &Limits,
+) -> Result<Listener, NodeError> {
+    let bound = Listener::bind(listener, address, capacity, limits).map_err(|source| NodeError::Listen {
+        listener,
+        address,
+        source,
+    })?;
     tracing::info!(listener, %address, "listening");
     Ok(bound)
 }

@@ -5,20 +5,26 @@ use super::listeners::bind;
 use axum::Router;
 use http::Request;
 use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
 use kms_platform::config::Limits;
-use kms_transport::http::{HandledRequest, HttpServer, RequestHandler};
+use kms_transport::admission::Capacity;
+use kms_transport::http::{HandledRequest, HttpServer, RequestBody, RequestHandler};
 use std::net::SocketAddr;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-/// A quarter of these are available without authentication. A further connection evicts the oldest.
-const CONNECTIONS_MAX: usize = 256;
+/// A probe must never wait, and sends its request at once. A further connection therefore evicts the one that has
+/// been idle for longest, without any grace.
+const CAPACITY: Capacity = Capacity {
+    slots: 64,
+    waiting: 0,
+    grace: Duration::ZERO,
+};
 
 struct Routes(Router);
 
 impl RequestHandler for Routes {
-    async fn handle(&self, request: Request<Incoming>, _: SocketAddr) -> HandledRequest {
+    async fn handle(&self, request: Request<RequestBody>, _: SocketAddr) -> HandledRequest {
         let Ok(response) = self.0.clone().oneshot(request).await;
         let (head, body) = response.into_parts();
         // The routes respond with complete texts, so collecting one cannot fail.
@@ -31,17 +37,13 @@ impl RequestHandler for Routes {
 }
 
 /// Binds `address`, and returns the future that serves `routes` until `stop` is cancelled.
-pub(super) async fn listen(
+pub(super) fn listen(
     name: &'static str,
     address: SocketAddr,
     routes: Router,
     limits: &Limits,
     stop: CancellationToken,
 ) -> Result<impl Future<Output = ()> + use<>, NodeError> {
-    let limits = Limits {
-        connections_max: CONNECTIONS_MAX,
-        ..limits.clone()
-    };
-    let listener = bind(name, address).await?;
-    Ok(HttpServer::new(name, Routes(routes), None, &limits).serve(listener, stop))
+    let listener = bind(name, address, CAPACITY, limits)?;
+    Ok(HttpServer::new(name, Routes(routes), None, limits).serve(listener, stop))
 }

@@ -28,7 +28,7 @@ const CATCH_UP_WAIT_MAX: Duration = Duration::from_millis(300);
 type Probed = Arc<OnceLock<Weak<Running>>>;
 
 /// Serves the probes in the background until the process exits, if they are configured.
-pub(super) async fn serve(config: &Config) -> Result<Probed, NodeError> {
+pub(super) fn serve(config: &Config) -> Result<Probed, NodeError> {
     let probed = Probed::default();
     if let Some(probes) = &config.probes {
         let routes = Router::new()
@@ -38,7 +38,13 @@ pub(super) async fn serve(config: &Config) -> Result<Probed, NodeError> {
             .route("/lost/{region}", get(lost))
             .with_state(Arc::clone(&probed));
         let never = CancellationToken::new();
-        tokio::spawn(plain_http::listen("probes", probes.listen, routes, &config.limits, never).await?);
+        tokio::spawn(plain_http::listen(
+            "probes",
+            probes.listen,
+            routes,
+            &config.limits,
+            never,
+        )?);
     }
     Ok(probed)
 }

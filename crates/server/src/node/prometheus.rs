@@ -223,7 +223,7 @@ pub(super) fn install() -> Result<PrometheusHandle, NodeError> {
 }
 
 /// Serves `/metrics` in the background until the process exits.
-pub(super) async fn serve(
+pub(super) fn serve(
     recorder: PrometheusHandle,
     config: &Config,
     node: MetricSources,
@@ -241,7 +241,13 @@ pub(super) async fn serve(
         turn: Arc::default(),
     });
     let never = CancellationToken::new();
-    tokio::spawn(plain_http::listen("metrics", config.metrics.listen, app, &config.limits, never).await?);
+    tokio::spawn(plain_http::listen(
+        "metrics",
+        config.metrics.listen,
+        app,
+        &config.limits,
+        never,
+    )?);
     Ok(())
 }
 

@@ -27,6 +27,7 @@ pub fn run(config: Config) -> LocalBoxFuture<'static, Result<(), NodeError>> {
 async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     let recorder = prometheus::install()?;
     config.limits.connections_max = open_files::connections_allowed(&config);
+    open_files::check_backlog(&config);
     let mut signals = StopSignals::subscribe()?;
     let hangup = subscribe_to_hangup()?;
 
@@ -39,7 +40,7 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     ));
 
     let readiness = Readiness::default();
-    let probed = probes::serve(&config).await?;
+    let probed = probes::serve(&config)?;
     let unsealed = tokio::select! {
         unsealed = Box::pin(sealed::unseal(&config, &tls, &recorder)) => unsealed?,
         () = signals.received() => {
@@ -54,8 +55,8 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     let last_uses = start_recording(&running);
     let duties = start_region_tasks(&running, effects);
 
-    let listeners = listeners::listen(&running).await?;
-    prometheus::serve(recorder, &running.config, running.as_ref().into()).await?;
+    let listeners = listeners::listen(&running)?;
+    prometheus::serve(recorder, &running.config, running.as_ref().into())?;
     tracing::info!(
         cluster = %running.config.cluster,
         region = %running.config.region,

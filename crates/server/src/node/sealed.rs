@@ -118,7 +118,7 @@ impl Sealed<'_> {
         let seals = Arc::clone(&self.seals);
         let calls = Arc::clone(&self.calls);
         let service = |others| SealedService::new(self.config, self.tls.clone(), seals, calls, others);
-        let listeners = SealedListeners::open(self.config, self.tls, self.recorder, service).await?;
+        let listeners = SealedListeners::open(self.config, self.tls, self.recorder, service)?;
         tracing::warn!("the node is sealed; see docs/runbooks/sealed-node.md");
 
         // systemd must count a sealed node as started, or its start timeout would kill the node.

@@ -3,6 +3,7 @@
 use super::body::{MessageLimits, RequestBody};
 use super::read_quota::{PENDING_RESETS_MAX, ReadQuota};
 use super::{connection_task, protocol, streams};
+use crate::admission::Socket;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
@@ -58,7 +59,7 @@ pub fn in_own_task(response: PendingResponse) -> PendingResponse {
 /// Serves `connections` until `stop` is cancelled, then waits for the calls in flight. Dropping the future
 /// closes all connections.
 pub fn serve<I: Send + Sync + 'static>(
-    mut connections: mpsc::Receiver<Connection<I>>,
+    mut connections: mpsc::Receiver<Connection<I, Socket>>,
     handler: Arc<dyn Handler<I>>,
     limits: &Limits,
     messages: MessageLimits,
@@ -89,17 +90,13 @@ pub fn serve<I: Send + Sync + 'static>(
 }
 
 async fn serve_connection<I: Send + Sync + 'static>(
-    connection: Connection<I>,
+    connection: Connection<I, Socket>,
     handler: Arc<dyn Handler<I>>,
     limits: Arc<Limits>,
     messages: MessageLimits,
     stop: CancellationToken,
 ) {
-    let Connection {
-        stream,
-        identity,
-        permit: _permit,
-    } = connection;
+    let Connection { stream, identity } = connection;
 
     // Each connection has its own copy, so that threads do not contend for one reference count.
     let messages = Arc::new(messages);

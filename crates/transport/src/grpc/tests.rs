@@ -1,12 +1,13 @@
 //! Tests of the gRPC server behind a TLS listener.
 
 use super::{MessageLimits, Router, serve};
+use crate::admission::{Capacity, Listener};
+use crate::mutual_tls::incoming;
 use kms_platform::config::{Limits, Mode};
 use kms_platform::identity::node_dns_name;
 use kms_platform::testing::{Authority, HOUR_MS, LONG_WAIT, listener_files};
-use kms_platform::tls::{Identify, NodeDialler, ReloadingTls, incoming};
+use kms_platform::tls::{Identify, NodeDialler, ReloadingTls};
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic_health::pb::HealthCheckRequest;
@@ -32,15 +33,14 @@ async fn open_call_ends_when_its_peer_is_no_longer_trusted() {
     let (server, server_files) = load(&authority, 1);
     let (client, _) = load(&former, 2);
 
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
     let limits = Limits {
         handshake_ms_max: HOUR_MS,
         ..Limits::default()
     };
+    let listener = Listener::bind("test", ([127, 0, 0, 1], 0).into(), Capacity::new(8, 0), &limits).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
     let identify: Identify<()> = Arc::new(|_, _, _| Ok(()));
     let connections = incoming(
-        "test",
         listener,
         Arc::clone(&server),
         identify,

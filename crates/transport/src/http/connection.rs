@@ -2,11 +2,12 @@
 //!
 //! A connection is shut down gracefully and then dropped if its first headers do not arrive in time, or if it
 //! stays idle for too long after a response. Slow headers, half-open connections and clients that never read
-//! therefore hold a slot for a limited time. A connection without an authenticated request can be evicted at
-//! any time.
+//! therefore hold a slot for a limited time. [`crate::admission`] may evict a connection without an
+//! authenticated request earlier.
 
 use super::lingering::Lingering;
-use super::open_connections::OpenConnection;
+use super::request_body::RequestBody;
+use crate::admission::Ticket;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -24,6 +25,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -56,7 +58,7 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// Handles a request from the client at `from`.
     fn handle(
         &self,
-        request: Request<Incoming>,
+        request: Request<RequestBody>,
         from: SocketAddr,
     ) -> impl Future<Output = HandledRequest> + Send;
 }
@@ -105,7 +107,7 @@ impl Protocols {
         &self,
         (stream, from): (S, SocketAddr),
         api: Arc<A>,
-        open: OpenConnection,
+        ticket: Arc<Ticket>,
         stop: CancellationToken,
     ) where
         A: RequestHandler,
@@ -113,24 +115,35 @@ impl Protocols {
     {
         let activity = Arc::new(Activity::start(self.header_time, self.idle_time));
         let stream = Lingering::new(stream, stop.clone());
-        let shared = Arc::new(Shared { api, open, stop });
+        let shared = Arc::new(Shared {
+            api,
+            ticket,
+            stop,
+            turn_ended: Notify::new(),
+        });
 
         let service = {
             let activity = Arc::clone(&activity);
             let shared = Arc::clone(&shared);
             service_fn(move |request: Request<Incoming>| {
                 let in_flight = InFlight::start(&activity);
-                let shared = Arc::clone(&shared);
+                let mut exchange = Exchange {
+                    shared: Arc::clone(&shared),
+                    is_answered: false,
+                };
                 let is_http1 = request.version() < Version::HTTP_2;
+                let request = request.map(|body| RequestBody::new(body, &shared.ticket));
                 async move {
-                    let mut handled = shared.api.handle(request, from).await;
-                    if handled.is_authenticated {
-                        shared.open.mark_authenticated();
-                    }
-                    if is_http1 && shared.stop.is_cancelled() {
+                    let mut handled = exchange.shared.api.handle(request, from).await;
+
+                    let may_stay = exchange.finish(handled.is_authenticated);
+                    if is_http1 && (!may_stay || exchange.shared.stop.is_cancelled()) {
                         let headers = handled.response.headers_mut();
                         headers.insert(CONNECTION, HeaderValue::from_static("close"));
+                    } else if !may_stay {
+                        exchange.shared.turn_ended.notify_one();
                     }
+
                     drop(in_flight);
                     Ok::<_, Infallible>(handled.response)
                 }
@@ -141,7 +154,8 @@ impl Protocols {
         // `FuturesUnordered` polls this future only when it has been woken, instead of once for every packet.
         let mut interruption = FuturesUnordered::from_iter([async {
             tokio::select! {
-                () = shared.open.evicted() => Interruption::Immediate,
+                () = shared.ticket.evicted() => Interruption::Immediate,
+                () = shared.turn_ended.notified() => Interruption::Graceful,
                 () = activity.idle_timeout() => Interruption::Graceful,
                 () = shared.stop.cancelled().then(|()| tokio::time::sleep(DRAIN_DELAY)) => Interruption::Graceful,
             }
@@ -166,8 +180,33 @@ impl Protocols {
 /// The handler, connection slot and shutdown signal that all requests of one connection use.
 struct Shared<A> {
     api: Arc<A>,
-    open: OpenConnection,
+    ticket: Arc<Ticket>,
     stop: CancellationToken,
+    /// Notified when an HTTP/2 connection must give its slot to the next caller.
+    turn_ended: Notify,
+}
+
+/// A request that has no response yet. A cancelled one counts as unauthenticated, or a client could protect its
+/// connection for ever by resetting each HTTP/2 stream before its response.
+struct Exchange<A> {
+    shared: Arc<Shared<A>>,
+    is_answered: bool,
+}
+
+impl<A> Exchange<A> {
+    /// Records the response, and returns whether the connection may stay open.
+    fn finish(&mut self, is_authenticated: bool) -> bool {
+        self.is_answered = true;
+        self.shared.ticket.answered(is_authenticated)
+    }
+}
+
+impl<A> Drop for Exchange<A> {
+    fn drop(&mut self) {
+        if !self.is_answered {
+            self.finish(false);
+        }
+    }
 }
 
 /// How the server closes a connection.

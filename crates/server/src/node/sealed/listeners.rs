@@ -2,7 +2,7 @@
 
 use super::service::SealedService;
 use crate::node::listeners::{bind, standard_routes};
-use crate::node::{ListenerTls, NodeError, Readiness, plain_http};
+use crate::node::{ListenerTls, NodeError, Readiness, open_files, plain_http};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
@@ -10,10 +10,11 @@ use kms_platform::config::Config;
 use kms_platform::identity::{
     Peer, {self},
 };
-use kms_platform::tls::{Identify, incoming};
+use kms_platform::tls::Identify;
 use kms_proto::admin::FILE_DESCRIPTOR_SET;
 use kms_proto::admin::v1::admin_server::SERVICE_NAME;
 use kms_transport::grpc;
+use kms_transport::mutual_tls::incoming;
 use metrics_exporter_prometheus::PrometheusHandle;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub(super) struct SealedListeners {
 }
 
 impl SealedListeners {
-    pub(super) async fn open(
+    pub(super) fn open(
         config: &Config,
         tls: &ListenerTls,
         recorder: &PrometheusHandle,
@@ -53,9 +54,9 @@ impl SealedListeners {
             let identity = identity::operator(&cluster, chain)?;
             Ok(Peer { identity, address })
         });
-        let listener = bind("admin", config.admin.listen).await?;
+        let capacity = open_files::capacity_for_peers(config);
+        let listener = bind("admin", config.admin.listen, capacity, &config.limits)?;
         let connections = incoming(
-            "admin",
             listener,
             Arc::clone(&tls.admin),
             identify,
@@ -77,7 +78,13 @@ impl SealedListeners {
             move || std::future::ready(([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()));
         let routes = Router::new().route("/metrics", get(scrape));
         let address = config.metrics.listen;
-        tasks.spawn(plain_http::listen("metrics", address, routes, &config.limits, stop.clone()).await?);
+        tasks.spawn(plain_http::listen(
+            "metrics",
+            address,
+            routes,
+            &config.limits,
+            stop.clone(),
+        )?);
         Ok(Self {
             tasks,
             stop,

@@ -1,10 +1,11 @@
 //! Tests of the listener's limits, timeouts and shutdown.
 
 use super::super::connection::HandledRequest;
+use super::super::request_body::RequestBody;
 use super::*;
+use crate::admission::Capacity;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
 use kms_platform::config::Mode;
 use kms_platform::testing::{Authority, HOUR_MS, LONG_WAIT, listener_files};
 use kms_platform::tls::TlsFiles;
@@ -13,6 +14,7 @@ use rustls::{ClientConfig, RootCertStore};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU8, Ordering};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -27,7 +29,7 @@ struct Echo {
 }
 
 impl RequestHandler for Echo {
-    async fn handle(&self, request: Request<Incoming>, _: SocketAddr) -> HandledRequest {
+    async fn handle(&self, request: Request<RequestBody>, _: SocketAddr) -> HandledRequest {
         let body = request.into_body().collect().await.unwrap().to_bytes();
         self.arrived.notify_one();
         if let Some(may_answer) = &self.may_answer {
@@ -49,10 +51,19 @@ struct Serving {
 }
 
 async fn serve(limits: &Limits, tls: Option<Arc<ReloadingTls>>, may_answer: Option<Arc<Notify>>) -> Serving {
+    serve_with(Capacity::new(limits.connections_max, 0), limits, tls, may_answer).await
+}
+
+async fn serve_with(
+    capacity: Capacity,
+    limits: &Limits,
+    tls: Option<Arc<ReloadingTls>>,
+    may_answer: Option<Arc<Notify>>,
+) -> Serving {
     // With an address for each listener, no other test can take the port after a shutdown.
     static LISTENERS: AtomicU8 = AtomicU8::new(1);
     let host = Ipv4Addr::new(127, 1, 0, LISTENERS.fetch_add(1, Ordering::Relaxed));
-    let listener = TcpListener::bind((host, 0)).await.unwrap();
+    let listener = Listener::bind("http", (host, 0).into(), capacity, limits).unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, arrived) = (CancellationToken::new(), Arc::new(Notify::new()));
     let echo = Echo {
@@ -204,13 +215,13 @@ async fn headers_beyond_the_limit_are_refused() {
 #[tokio::test]
 async fn connection_limit_evicts_only_unauthenticated_clients() {
     let limits = Limits {
-        connections_max: 8,
+        connections_max: 3,
         ..long_timeouts()
     };
     let serving = serve(&limits, None, None).await;
     let mut authenticated = TcpStream::connect(serving.address).await.unwrap();
     post(&mut authenticated).await;
-    // Fill both slots for unauthenticated connections.
+    // Fill the other two slots.
     let mut oldest = TcpStream::connect(serving.address).await.unwrap();
     let mut old = TcpStream::connect(serving.address).await.unwrap();
     let mut newest = TcpStream::connect(serving.address).await.unwrap();
@@ -220,6 +231,24 @@ async fn connection_limit_evicts_only_unauthenticated_clients() {
     for served in [&mut newest, &mut last, &mut authenticated] {
         post(served).await;
     }
+}
+
+#[tokio::test]
+async fn callers_beyond_the_limit_are_answered_in_turn() {
+    let serving = serve_with(Capacity::new(2, 1), &long_timeouts(), None, None).await;
+    let mut kept = TcpStream::connect(serving.address).await.unwrap();
+    post(&mut kept).await;
+
+    let mut current = TcpStream::connect(serving.address).await.unwrap();
+    current.write_all(POST).await.unwrap();
+    let text = read_response(&mut current).await;
+    assert!(text.contains("Connection: close\r\n"), "{text}");
+
+    let mut next = TcpStream::connect(serving.address).await.unwrap();
+    next.write_all(POST).await.unwrap();
+    drop(current);
+    read_response(&mut next).await;
+    post(&mut kept).await;
 }
 
 #[tokio::test]
