@@ -2,6 +2,7 @@
 
 mod ansible;
 mod aws_clients;
+mod connection_storm;
 mod credential_process;
 mod forwarding;
 mod grpc;

@@ -50,6 +50,7 @@ pub mod block_device;
 mod build;
 pub mod calls;
 pub mod canaries;
+pub mod connection_storm;
 pub mod continuous_backup;
 pub mod crypto_calls;
 pub mod deleted_keys;

@@ -6,6 +6,7 @@ mod maintenance;
 mod protected_account;
 mod revocations;
 mod site;
+mod storm;
 mod successor;
 
 use anyhow::{Context, ensure};

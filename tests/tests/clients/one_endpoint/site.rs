@@ -176,7 +176,7 @@ impl Site {
             .start(|command| command.args(["-f", &file]).stdout(log))
     }
 
-    fn haproxy_log(&self) -> PathBuf {
+    pub(super) fn haproxy_log(&self) -> PathBuf {
         self.folder().join(format!("haproxy-{}.log", self.haproxy_starts))
     }
 
