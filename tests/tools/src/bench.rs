@@ -8,6 +8,7 @@ pub mod against;
 pub mod audit;
 pub mod backup;
 pub mod ceilings;
+pub mod connections;
 pub mod decisions;
 pub mod drain;
 pub mod echo;

@@ -16,8 +16,9 @@ use kms_test_tools::bench::run::{Settings, report, run};
 use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
-    against, audit, backup, decisions, drain, grants, growth, hsm, http, isolation, kmip, partitions,
-    profile, protection, readiness, recovery, rotation, runs, sizing, steady, threads, timing, vault,
+    against, audit, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip,
+    partitions, profile, protection, readiness, recovery, rotation, runs, sizing, steady, threads, timing,
+    vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -88,6 +89,8 @@ enum Part {
     Profile(profile::Options),
     /// Measure one account's latency while another floods the node with batches, denied calls or RSA operations.
     Isolation,
+    /// Measure a node with a limit of 3,000 connections when 2,700 callers connect at once, and when 6,000 do.
+    Connections,
     /// Measure the calls for each processor, and the latency, with a round trip of 1 ms between nodes.
     Sizing,
     /// Compare listings, status and idleness with 30,000 keys and with 3,000, and measure Encrypt beside each listing.
@@ -308,6 +311,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     let figures = match &arguments.part {
         Some(Part::Backup) => Some(Box::pin(backup::measure(settings)).await?),
         Some(Part::Rehearsal) => Some(Box::pin(backup::checks::measure(settings)).await?),
+        Some(Part::Connections) => Some(Box::pin(connections::measure(settings)).await?),
         Some(Part::Kmip) => Some(Box::pin(kmip::measure(settings)).await?),
         Some(Part::Growth) => Some(Box::pin(growth::measure(settings, &mut out)).await?),
         Some(Part::Readiness) => Some(Box::pin(readiness::measure(settings)).await?),
