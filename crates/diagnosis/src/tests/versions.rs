@@ -77,8 +77,8 @@ fn site_that_cannot_keep_revocations_is_named_beside_an_upgraded_one() {
 }
 
 #[test]
-fn site_that_an_older_release_has_restored_is_told_to_upgrade() {
-    for (level, is_told) in [(13, true), (14, false)] {
+fn status_advises_an_upgrade_after_a_restore_by_an_older_release() {
+    for (level, has_advice) in [(13, true), (14, false)] {
         let mut world = World::healthy();
         world.restore(US, "CATCHING_UP");
         for region in [US, EU, super::AP] {
@@ -88,6 +88,10 @@ fn site_that_an_older_release_has_restored_is_told_to_upgrade() {
         }
 
         let text = format!("{:?}", diagnose(&world.0).problems);
-        assert_eq!(text.contains("cannot receive revoked grants"), is_told, "{text}");
+        assert_eq!(
+            text.contains("cannot receive revoked grants"),
+            has_advice,
+            "{text}"
+        );
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn may_add_grants(state: &State, key: &Key, sender: &RegionName) -> b
         return true;
     }
 
-    // A split brain has managers that the winning side never hears of.
+    // After a split brain, the winning side does not know which sites managed the key on the other side.
     let had_split_brain = state
         .resolutions
         .values()
