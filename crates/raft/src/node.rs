@@ -1,6 +1,7 @@
 //! [`Node`], the handle to one member of a region's Raft group, with its log and state.
 
 mod address_check;
+mod arrival;
 mod availability;
 mod backup;
 mod boot_count;

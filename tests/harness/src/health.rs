@@ -34,6 +34,12 @@ impl Probe {
         self.succeeds("/readyz", within).await
     }
 
+    /// Like [`Self::is_ready`], but a starting node waits up to `seconds` until its peers reach it.
+    pub async fn is_ready_for_peers(self, seconds: u32, within: Duration) -> Option<bool> {
+        self.succeeds(&format!("/readyz?wait_for_peers={seconds}"), within)
+            .await
+    }
+
     /// Like [`Self::is_ready`], for `/readyz/keys`.
     pub async fn serves_keys(self, within: Duration) -> Option<bool> {
         self.succeeds("/readyz/keys", within).await

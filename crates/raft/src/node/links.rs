@@ -58,6 +58,12 @@ impl Links {
         self.are_connected(self.own_id, node_id)
     }
 
+    /// Returns the members that responded to the latest probe, but report that they cannot call this node.
+    pub(super) fn members_that_cannot_call(&self) -> Vec<NodeId> {
+        let probed = self.probes.keys().copied();
+        probed.filter(|id| !self.reaches(*id, self.own_id)).collect()
+    }
+
     fn own_fitness(&self, membership: &Membership, slow_disk: bool) -> Fitness {
         let own = BTreeSet::from([self.own_id]);
         let completes_quorum =

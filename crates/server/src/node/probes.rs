@@ -7,11 +7,12 @@ use super::{NodeError, ReadinessStatus, Running, plain_http};
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, Uri};
 use kms_domain::vocabulary::RegionName;
 use kms_platform::config::Config;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// The header in which a load balancer says how many nodes of this region it uses.
@@ -24,8 +25,43 @@ const LOST_AT: &str = "x-concord-lost-at";
 /// How long one probe waits for a catch-up.
 const CATCH_UP_WAIT_MAX: Duration = Duration::from_millis(300);
 
+/// The parameter of `/readyz` that says for how many seconds a starting node may wait until its peers reach it.
+/// It is not a route of its own, so that the same probe works with older releases, which ignore it.
+const WAIT_FOR_PEERS: &str = "wait_for_peers";
+
 /// The node, once it has started.
-type Probed = Arc<OnceLock<Weak<Running>>>;
+#[derive(Clone, Default)]
+pub(super) struct Probed(Arc<OnceLock<Attached>>);
+
+struct Attached {
+    node: Weak<Running>,
+    started_at: Instant,
+    /// Ends when the running members of the region first reach the node.
+    waiting_for_peers: JoinHandle<()>,
+}
+
+impl Probed {
+    /// Makes the probes report on a node that has just started.
+    pub(super) fn attach(&self, running: &Arc<Running>) {
+        let raft = running.raft.clone();
+        self.0.get_or_init(|| Attached {
+            node: Arc::downgrade(running),
+            started_at: Instant::now(),
+            waiting_for_peers: tokio::spawn(async move { raft.wait_until_reached().await }),
+        });
+    }
+
+    fn node(&self) -> Option<Arc<Running>> {
+        self.0.get()?.node.upgrade()
+    }
+
+    /// Whether the peers have reached the node, or `limit` has passed since it started. This never becomes false again.
+    fn has_waited_for_peers(&self, limit: Duration) -> bool {
+        self.0.get().is_some_and(|attached| {
+            attached.waiting_for_peers.is_finished() || attached.started_at.elapsed() >= limit
+        })
+    }
+}
 
 /// Serves the probes in the background until the process exits, if they are configured.
 pub(super) fn serve(config: &Config) -> Result<Probed, NodeError> {
@@ -36,7 +72,7 @@ pub(super) fn serve(config: &Config) -> Result<Probed, NodeError> {
             .route("/readyz", get(ready))
             .route("/readyz/keys", get(ready_for_keys))
             .route("/lost/{region}", get(lost))
-            .with_state(Arc::clone(&probed));
+            .with_state(probed.clone());
         let never = CancellationToken::new();
         tokio::spawn(plain_http::listen(
             "probes",
@@ -49,15 +85,35 @@ pub(super) fn serve(config: &Config) -> Result<Probed, NodeError> {
     Ok(probed)
 }
 
-async fn ready(State(probed): State<Probed>) -> (StatusCode, &'static str) {
-    let node = probed.get().and_then(Weak::upgrade);
-    response(node.is_some_and(|node| node.readiness.status() == ReadinessStatus::Serving))
+async fn ready(State(probed): State<Probed>, uri: Uri) -> (StatusCode, &'static str) {
+    let Some(limit) = peer_wait_limit(&uri) else {
+        return (
+            StatusCode::BAD_REQUEST,
+            "wait_for_peers must be a whole number of seconds\n",
+        );
+    };
+
+    let is_serving = probed
+        .node()
+        .is_some_and(|node| node.readiness.status() == ReadinessStatus::Serving);
+    response(is_serving && probed.has_waited_for_peers(limit))
+}
+
+/// Returns the value of [`WAIT_FOR_PEERS`], which is zero if it is absent, or `None` if it is invalid.
+fn peer_wait_limit(uri: &Uri) -> Option<Duration> {
+    for parameter in uri.query().unwrap_or_default().split('&') {
+        let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        if name == WAIT_FOR_PEERS {
+            return value.parse().ok().map(Duration::from_secs);
+        }
+    }
+    Some(Duration::ZERO)
 }
 
 /// Also fails while the region may lack revocations. `/readyz` must not, because operators and peers have to reach such
 /// a region. The headers can only fail their own probe or affect status, so they need no authentication.
 async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (StatusCode, &'static str) {
-    if let Some(node) = probed.get().and_then(Weak::upgrade) {
+    if let Some(node) = probed.node() {
         node.readiness
             .record_balancer_check(headers.contains_key(NODES_IN_USE));
     }
@@ -109,10 +165,7 @@ async fn lost(State(probed): State<Probed>, Path(region): Path<String>) -> (Stat
 }
 
 fn serving_keys(probed: &Probed) -> Option<Arc<Running>> {
-    probed
-        .get()?
-        .upgrade()
-        .filter(|node| node.readiness.serves_keys())
+    probed.node().filter(|node| node.readiness.serves_keys())
 }
 
 fn is_lost(node: &Running, partner: &str) -> bool {

@@ -50,7 +50,7 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     };
 
     let StartedNode { running, effects } = start(config, tls, unsealed, readiness).await?;
-    probed.get_or_init(|| Arc::downgrade(&running));
+    probed.attach(&running);
     follow_readiness(&running);
     let last_uses = start_recording(&running);
     let duties = start_region_tasks(&running, effects);

@@ -134,3 +134,11 @@ volumeMounts:
   {{- fail "nothing would be written to backupVolume.claimName: set config.backup.folder or config.audit.archive" }}
 {{- end }}
 {{- end }}
+
+{{/*
+A new pod has a new address, which cluster DNS commonly returns 30 seconds late. A drain evicts the next pod as soon as
+this one is ready, and ignores minReadySeconds. So the pod waits up to two minutes until the other nodes reach it.
+*/}}
+{{- define "concord.readinessPath" -}}
+/readyz?wait_for_peers=120
+{{- end }}

@@ -72,7 +72,7 @@ spec:
         timeoutSeconds: 5
         failureThreshold: 6
       readinessProbe:
-        httpGet: { path: /readyz, port: probes }
+        httpGet: { path: {{ include "concord.readinessPath" . | quote }}, port: probes }
         periodSeconds: 2
         timeoutSeconds: 2
         failureThreshold: 3

@@ -36,7 +36,7 @@ spec:
             - -c
             - |
               printenv NODE_CONFIG | kmsd check-config --config /dev/stdin || exit
-              probe='exec 3<>"/dev/tcp/${0/://}" && printf "GET /readyz HTTP/1.0\r\n\r\n" >&3 && grep -q "^HTTP/1.. 200" <&3'
+              probe='exec 3<>"/dev/tcp/${0/://}" && printf "GET {{ include "concord.readinessPath" . }} HTTP/1.0\r\n\r\n" >&3 && grep -q "^HTTP/1.. 200" <&3'
               status=0
               for node; do
                 # A NetworkPolicy can take a moment to admit a new pod.
