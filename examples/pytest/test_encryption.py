@@ -1,0 +1,26 @@
+"""Tests that use the fixture in conftest.py. They create their clients as an application would."""
+
+import boto3  # type: ignore[import-untyped]
+import pytest
+
+pytestmark = pytest.mark.usefixtures("concord_kms")
+
+
+def test_ciphertext_decrypts() -> None:
+    kms = boto3.client("kms")
+    key_id = kms.create_key()["KeyMetadata"]["KeyId"]
+
+    ciphertext = kms.encrypt(KeyId=key_id, Plaintext=b"a secret")["CiphertextBlob"]
+
+    assert kms.decrypt(CiphertextBlob=ciphertext)["Plaintext"] == b"a secret"
+
+
+def test_disabled_key_does_not_decrypt() -> None:
+    kms = boto3.client("kms")
+    key_id = kms.create_key()["KeyMetadata"]["KeyId"]
+    ciphertext = kms.encrypt(KeyId=key_id, Plaintext=b"a secret")["CiphertextBlob"]
+
+    kms.disable_key(KeyId=key_id)
+
+    with pytest.raises(kms.exceptions.DisabledException):
+        kms.decrypt(CiphertextBlob=ciphertext)
