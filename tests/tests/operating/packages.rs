@@ -3,6 +3,7 @@
 mod first_day;
 mod hosts;
 mod image;
+mod installed;
 mod machine;
 mod release;
 
@@ -67,6 +68,18 @@ async fn set_up_region(kind: &str, bin: &Path, scratch: &Path) -> anyhow::Result
     Ok(())
 }
 
+/// Creates a root folder in which dpkg can install, and returns it.
+fn empty_debian_root(scratch: &Path) -> anyhow::Result<PathBuf> {
+    let root = scratch.join("debian");
+    for folder in ["etc", "var/lib/dpkg/info", "var/lib/dpkg/updates"] {
+        std::fs::create_dir_all(root.join(folder))?;
+    }
+    for file in ["etc/passwd", "etc/group", "var/lib/dpkg/status"] {
+        std::fs::write(root.join(file), "")?;
+    }
+    Ok(root)
+}
+
 fn dpkg(root: &Path, what: &[&str]) -> anyhow::Result<String> {
     let root = format!("--root={}", root.display());
     let mut command = Command::new("dpkg");
@@ -117,13 +130,7 @@ async fn archive_package_and_image_each_serve_a_region() -> anyhow::Result<()> {
         return Ok(());
     };
     let package = package.display().to_string();
-    let root = scratch.path().join("debian");
-    for folder in ["etc", "var/lib/dpkg/info", "var/lib/dpkg/updates"] {
-        std::fs::create_dir_all(root.join(folder))?;
-    }
-    for file in ["etc/passwd", "etc/group", "var/lib/dpkg/status"] {
-        std::fs::write(root.join(file), "")?;
-    }
+    let root = empty_debian_root(scratch.path())?;
     dpkg(&root, &["--install", &package])?;
     let (configuration, data) = (root.join("etc/concord"), root.join("var/lib/concord"));
     assert_eq!((mode(&configuration)?, mode(&data)?), (0o750, 0o700));

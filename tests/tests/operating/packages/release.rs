@@ -126,6 +126,11 @@ async fn published_chart_names_the_published_image() -> anyhow::Result<()> {
         step(PUBLISH, "Push the images and the chart")?
     ))?;
 
+    let checksums = fs::read_to_string(folder.join("files/SHA256SUMS"))?;
+    for ending in [".tar.gz\n", ".deb\n", ".rpm\n", ".whl\n"] {
+        assert!(checksums.contains(ending), "{checksums}");
+    }
+
     let image = format!("{registry}/concord-kms:{VERSION}");
     let list: Value = serde_json::from_str(&shell(&format!("skopeo inspect --raw docker://{image}"))?)?;
     let platforms = list["manifests"].as_array().context("no manifests")?;
