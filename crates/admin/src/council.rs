@@ -101,8 +101,7 @@ impl AdminCall {
         // Break-glass dismisses only regions that are lost and unreachable.
         let retires = request.break_glass.is_none() && self.dismissal_retires(&view.state, &region)?;
         if retires {
-            let remedy = (!request.accept_loss).then_some("pass --accept-loss");
-            self.check_has_handed_over(&region, remedy).await?;
+            Box::pin(self.prepare_dismissal(&region, &request)).await?;
         }
 
         self.decide_by(&request.reason, &glass, |state| {

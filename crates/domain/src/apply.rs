@@ -150,6 +150,7 @@ impl State {
         }
 
         let (reply, mut changes) = dispatch(self, proposal)?;
+        self.check_strands_no_key(&changes)?;
         keep_linked(self, &proposal.command, &mut changes)?;
         request_dropped_replicas(self, log_index, &mut changes);
         keep_protected(self, log_index, &proposal.command, &mut changes);

@@ -42,23 +42,26 @@ impl AdminCall {
         &self,
         request: v1::PromoteAfterLossRequest,
     ) -> Result<v1::PromoteAfterLossResponse, OperationError> {
-        // A former member that is declared lost fences itself, and cannot hand anything over afterwards.
+        // A former member that is declared lost fences itself at once. No earlier check could cover the keys that it
+        // creates until then.
         let view = self.view_after_first_heartbeats().await?;
         for region in &request.lost {
             let region = region_name(region)?;
-            if view.state.is_former_member(&region)
-                && request.although_it_answers
-                && self.is_reachable(&region)
-            {
-                let remedy = Some("stop its nodes to accept the loss");
-                self.check_has_handed_over(&region, remedy).await?;
+            let is_independent = view.state.is_former_member(&region) && !view.state.is_lost(&region);
+            if is_independent && self.is_reachable(&region) {
+                return Err(KmsError::Validation(format!(
+                    "{region} has left the council but still runs, and would lose the keys that exist only there: \
+                     run `kmsctl council admit {region}` and then retire it (docs/runbooks/retire-site.md), or stop \
+                     its nodes to give those keys up"
+                ))
+                .into());
             }
         }
 
         Box::pin(self.fail_over(request)).await
     }
 
-    /// Like `promote_after_loss`, but does not check what exists only in a former member.
+    /// Like `promote_after_loss`, but also accepts a former member that still runs.
     pub(super) async fn fail_over(
         &self,
         request: v1::PromoteAfterLossRequest,

@@ -116,7 +116,17 @@ impl AdminCall {
         state: &State,
         region: &RegionName,
     ) -> Result<bool, OperationError> {
-        if !state.is_member(region) || *region == self.config.region {
+        if !state.is_member(region) {
+            return Ok(false);
+        }
+        if *region == self.config.region {
+            // Only another region can check that this one has handed everything over.
+            let has_failed_over = state.is_retiring(region) || state.keys_taken_from(region).next().is_some();
+            if has_failed_over {
+                return Err(invalid(format!(
+                    "{region} has failed over, so it cannot dismiss itself: run the command in another region"
+                )));
+            }
             return Ok(false);
         }
         if state.is_lost(region) {
@@ -140,44 +150,70 @@ impl AdminCall {
         Ok(false)
     }
 
-    /// Fails unless a site can be fenced without losing anything. `remedy` says how to accept the loss, and is
-    /// `None` if the operator has done so. Changes that the site can still deliver are never given up.
-    pub(crate) async fn check_has_handed_over(
+    /// Retires a site that may be running, and fails unless its dismissal then loses nothing.
+    ///
+    /// The site creates keys until it has adopted the retirement, so only the second check is final. The first one
+    /// avoids retiring a site whose dismissal would be refused.
+    pub(crate) async fn prepare_dismissal(
         &self,
         region: &RegionName,
-        remedy: Option<&str>,
+        request: &v1::DismissFromCouncilRequest,
+    ) -> Result<(), OperationError> {
+        let view = self.view().await?;
+        if !view.state.is_retiring(region) {
+            self.check_has_handed_over(region, request.accept_loss).await?;
+            self.retire(region, &request.reason).await?;
+        }
+
+        self.check_has_handed_over(region, request.accept_loss).await
+    }
+
+    /// Fails unless a site can be fenced without losing anything, other than the keys whose loss the operator accepts.
+    /// Changes that the site can still deliver are never given up.
+    async fn check_has_handed_over(
+        &self,
+        region: &RegionName,
+        accepts_loss: bool,
     ) -> Result<(), OperationError> {
         let deadline = Instant::now() + HANDOVER_TIMEOUT;
         loop {
             let view = self.view().await?;
-            let inventory = match (self.replication.inventory_of(&view.state, region).await, remedy) {
-                (Ok(inventory), _) => inventory,
-                (Err(_), None) if !self.is_reachable(region) => return Ok(()),
-                (Err(error), None) => {
+            let inventory = match self.replication.inventory_of(&view.state, region).await {
+                Ok(inventory) => inventory,
+                Err(error) if !accepts_loss => {
+                    return Err(invalid(format!(
+                        "cannot list the keys that exist only in {region} ({error}): bring it back, or pass \
+                         --accept-loss"
+                    )));
+                }
+                Err(_) if !self.is_reachable(region) => return Ok(()),
+                Err(error) => {
                     return Err(KmsError::DependencyTimeout(format!(
                         "cannot tell whether {region} has delivered its changes ({error}): try again, or stop its \
                          nodes to give them up"
                     ))
                     .into());
                 }
-                (Err(error), Some(remedy)) => {
-                    return Err(invalid(format!(
-                        "cannot list the keys that exist only in {region} ({error}): bring it back, or {remedy}"
-                    )));
-                }
             };
 
-            if let (Some((key, _)), Some(remedy)) = (inventory.stranded_keys.first(), remedy) {
+            // A pending change may be the first copy of a new key.
+            let has_delivered = inventory.pending_changes == 0;
+            let is_late = Instant::now() >= deadline;
+            if let Some((key, _)) = inventory.stranded_keys.first()
+                && !accepts_loss
+                && (has_delivered || is_late)
+            {
                 return Err(invalid(format!(
-                    "{} would be lost with {region}, such as {}: follow docs/runbooks/retire-site.md, or {remedy}",
+                    "{} would be lost with {region}, such as {}: follow docs/runbooks/retire-site.md, or pass \
+                     --accept-loss",
                     count(inventory.stranded_key_count, "key"),
                     key.key_id
                 )));
             }
-            if inventory.pending_changes == 0 {
+            if has_delivered {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
+            if is_late {
                 return Err(KmsError::DependencyTimeout(format!(
                     "{region} and the other sites have yet to exchange {}: try again, or stop its nodes to give \
                      them up",
@@ -190,7 +226,7 @@ impl AdminCall {
         }
     }
 
-    /// Retires a region that was just dismissed, if it had returned or has created something since its failover.
+    /// Retires a region that was just dismissed once more, if it has become a home or a primary since its retirement.
     pub(crate) async fn finish_retirement(
         &self,
         region: &RegionName,
@@ -201,21 +237,25 @@ impl AdminCall {
             return Ok(());
         }
 
-        let request = v1::PromoteAfterLossRequest {
-            lost: vec![region.to_string()],
-            reason: reason.to_owned(),
-            although_it_answers: true,
-            successor: (!view.state.is_witness(&self.config.region)).then(|| self.config.region.to_string()),
-            retires: true,
-            ..Default::default()
-        };
-        let retired = Box::pin(self.fail_over(request)).await;
-        retired.map(drop).map_err(|error| {
+        self.retire(region, reason).await.map_err(|error| {
             invalid(format!(
                 "{region} was dismissed, but cannot be unpaired until you run `kmsctl disaster promote --lost \
                  {region} --although-it-answers`, which has failed: {error}"
             ))
         })
+    }
+
+    /// Has the council declare a region lost permanently, with this one as its successor.
+    async fn retire(&self, region: &RegionName, reason: &str) -> Result<(), OperationError> {
+        let request = v1::PromoteAfterLossRequest {
+            lost: vec![region.to_string()],
+            reason: reason.to_owned(),
+            although_it_answers: true,
+            successor: Some(self.config.region.to_string()),
+            retires: true,
+            ..Default::default()
+        };
+        Box::pin(self.fail_over(request)).await.map(drop)
     }
 }
 

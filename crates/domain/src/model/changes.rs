@@ -60,6 +60,14 @@ impl Changes {
     }
 
     /// The keys that will be written.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.rows.values().filter_map(|row| match row {
+            Some(Row::Key(key)) => Some(key),
+            _ => None,
+        })
+    }
+
+    /// Like [`Changes::keys`], to change them.
     pub(crate) fn keys_mut(&mut self) -> impl Iterator<Item = &mut Arc<Key>> {
         self.rows.values_mut().filter_map(|row| match row {
             Some(Row::Key(key)) => Some(key),

@@ -6,10 +6,12 @@
 
 use super::copies::is_known_to_hold;
 use super::{Gap, LossStatus, State};
+use crate::feature_level::RETIREMENT_LEVEL;
 use crate::model::council::{CouncilMember, Motion, Resolution};
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
 use crate::vocabulary::{RegionName, Timestamp};
+use crate::{Changes, KmsError};
 use std::sync::Arc;
 
 /// For this long after its retirement, a site can still issue sessions that other regions accept. Its callers
@@ -93,6 +95,26 @@ impl State {
             .retirement_of(&own.name)
             .and_then(|retirement| self.last_member(&own.name, retirement.number));
         retired.is_some_and(|member| member.incarnation == own.incarnation) && !self.is_council_member()
+    }
+
+    /// Checks that the changes create no key in a site that is retiring or has retired, whichever command makes them.
+    /// The site's inventory is therefore final once it shows the retirement. Copies of other sites' keys are allowed.
+    pub(crate) fn check_strands_no_key(&self, changes: &Changes) -> Result<(), KmsError> {
+        let creates_key = changes
+            .keys()
+            .any(|key| !key.is_replica() && self.key(&key.name).is_none());
+
+        if creates_key
+            && self.has_level(RETIREMENT_LEVEL)
+            && let Some(own) = self.region()
+            && (self.is_retiring(&own.name) || self.has_retired())
+        {
+            return Err(KmsError::DependencyTimeout(format!(
+                "the site of {} is being retired, and would lose a new key: create it at its successor",
+                own.name
+            )));
+        }
+        Ok(())
     }
 
     /// The incarnation of `region` that was retired while it was a member, unless it has been declared lost again

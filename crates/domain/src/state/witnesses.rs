@@ -44,22 +44,8 @@ impl State {
     /// Checks that this region may store what a command contains. The proposer calls this, to keep secrets out of the log.
     ///
     /// # Errors
-    /// As [`State::check_not_witness`], or [`KmsError::DependencyTimeout`] for a new key in a site that is retiring.
+    /// As [`State::check_not_witness`].
     pub fn check_may_hold(&self, command: &Command) -> Result<(), KmsError> {
-        let creates_key = matches!(
-            command,
-            Command::CreateKey(_) | Command::CreateServiceKey(_) | Command::CreateKmipObject(_)
-        );
-        if let Some(own) = self.region()
-            && creates_key
-            && (self.is_retiring(&own.name) || self.has_retired())
-        {
-            return Err(KmsError::DependencyTimeout(format!(
-                "the site of {} is being retired, and would lose a new key: create it at its successor",
-                own.name
-            )));
-        }
-
         match (self.region(), command) {
             (
                 Some(own),

@@ -43,6 +43,7 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
         .prints(&format!("-c {SUCCESSOR} accounts list"), SUCCESSOR)
         .await?;
     assert_refused(&sites, &dismiss(SUCCESSOR), "1 key would be lost");
+    assert_refused(&sites, &dismiss(LOST), "cannot dismiss itself");
 
     // A copy that awaits its deletion does not replace the site's.
     let shared = sites
@@ -55,6 +56,16 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
     sites
         .prints(&format!("{} --accept-loss", dismiss(SUCCESSOR)), "")
         .await?;
+
+    // The refusals changed nothing, and the site stopped creating keys before it was dismissed.
+    for (subject, resolution) in [("disaster", 3), ("council", 4)] {
+        let status = sites.kmsctl(&format!("-c {SUCCESSOR} {subject} status -o json"))?;
+        assert!(
+            status.contains(&format!(r#""Resolution": {resolution}"#)),
+            "{status}"
+        );
+    }
+
     for region in [SUCCESSOR, WITNESS] {
         sites
             .prints(&format!("-c {region} region unpair {LOST} --yes"), "")
@@ -64,6 +75,26 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
     let encrypted = sites.call(STAND_IN, "Encrypt", encrypt("alias/app")).await?;
     assert_eq!(encrypted["KeyId"], key);
     reported(&sites.cluster, "fenced", "dismissed").await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn former_member_that_runs_is_retired_only_as_a_member() -> anyhow::Result<()> {
+    let sites = Sites::start("dismiss_former").await?;
+    sites.create_key(PARTNER, "alias/own", json!({})).await?;
+    let dismiss = format!("-c {LOST} council dismiss {SUCCESSOR} --yes");
+    sites.prints(&dismiss, "").await?;
+
+    let promote = format!("-c {LOST} disaster promote --lost {SUCCESSOR} --although-it-answers --yes");
+    assert_refused(&sites, &promote, "still runs");
+    sites.call(PARTNER, "Encrypt", encrypt("alias/own")).await?;
+
+    sites
+        .prints(&format!("-c {LOST} council admit {SUCCESSOR}"), "")
+        .await?;
+    sites.prints(&promote, "").await?;
     sites.cluster.passed();
     Ok(())
 }

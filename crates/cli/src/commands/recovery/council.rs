@@ -152,7 +152,7 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
     format!(
         "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot \
          fail over. A region that is dismissed after a failover, without a failback, is fenced and can never \
-         return with its old disks."
+         return with its old disks. The keys that exist only there are then lost."
     )
 }
 

@@ -115,8 +115,9 @@ fn running_site_hands_over_its_last_changes_and_stays_lost() {
         );
         world.assert_identities_agree(|region| !region.region().is_witness);
 
-        let create = world.create_key(SITE);
-        assert!(world.regions[SITE].state.check_may_hold(&create).is_err());
+        // Apply refuses, because a node may have proposed the key before the site adopted the resolution.
+        let refused = world.create_ordinary_key(SITE).unwrap_err();
+        assert!(refused.to_string().contains("is being retired"), "{refused}");
 
         dismiss(&mut world);
         assert_site_can_leave(&mut world, &key);
