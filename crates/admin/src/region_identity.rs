@@ -58,6 +58,12 @@ fn identity(tls: &ReloadingTls, state: &State) -> Result<v1::RegionIdentity, Ope
             "the CA that issued the replication certificate is not in replication.ca".to_owned(),
         )
     })?;
+    let known_members = state.known_members().map(|member| v1::CouncilMember {
+        region: member.region.to_string(),
+        incarnation: member.incarnation.to_string(),
+        ..Default::default()
+    });
+
     Ok(v1::RegionIdentity {
         name: region.name.to_string(),
         incarnation: region.incarnation.to_string(),
@@ -72,6 +78,7 @@ fn identity(tls: &ReloadingTls, state: &State) -> Result<v1::RegionIdentity, Ope
         signing_public_key: region.signing_public.to_vec(),
         issuing_ca_spki_sha256: issuer.to_vec(),
         witness: region.is_witness.then_some(true),
+        known_members: known_members.collect(),
     })
 }
 

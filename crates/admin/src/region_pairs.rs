@@ -9,11 +9,14 @@ use crate::recovery::retirement::explain_unpairing;
 use crate::region_identity::{SealingKeyParts, sealing_key, suite, without_scheme};
 use kms_crypto::region::{RegionIdentity, RegionIncarnation, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::Command;
+use kms_domain::feature_level::MANAGEMENT_LEVEL;
+use kms_domain::model::command::RecordPredecessor;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
 use kms_replication::{Handle, PeerHeartbeat};
+use kms_service::change::AuthorizedChange;
 
 /// The maximum number of replication endpoints in a request.
 const ENDPOINTS_MAX: usize = 16;
@@ -25,11 +28,46 @@ impl AdminCall {
         request: v1::PairRegionRequest,
     ) -> Result<v1::PairRegionResponse, OperationError> {
         let peer = peer_region(&self.config.cluster, self.clock.now(), &request)?;
+        self.fence_if_recreated(&peer, &request).await?;
+
         self.command(&request, Command::PairRegion(Box::new(peer.clone())))
             .await?;
         Ok(v1::PairRegionResponse {
             pair: Some(pair(&self.config.cluster, &self.replication, &peer)),
         })
+    }
+
+    /// Fences this site if it is new, and the peer's council has had another site of its name. This precedes the
+    /// pairing, which brings the access keys of that site's callers.
+    async fn fence_if_recreated(
+        &self,
+        peer: &PeerRegion,
+        request: &v1::PairRegionRequest,
+    ) -> Result<(), OperationError> {
+        let Some(identity) = &request.identity else {
+            return Ok(());
+        };
+        let own = self.config.region.as_str();
+        let Some(namesake) = identity.known_members.iter().find(|member| member.region == own) else {
+            return Ok(());
+        };
+
+        // Updating a pinned identity must not undo an operator's decision to lift the fence.
+        let view = self.view().await?;
+        let state = &view.state;
+        if !state.is_new_site() || state.peer(&peer.name).is_some() || !state.has_level(MANAGEMENT_LEVEL) {
+            return Ok(());
+        }
+
+        let incarnation: Incarnation = namesake
+            .incarnation
+            .parse()
+            .map_err(|e| invalid(format!("identity.known_members: {e}")))?;
+        let fenced = self.step(move |allowed| {
+            let command = Command::RecordPredecessor(RecordPredecessor { incarnation });
+            Ok(AuthorizedChange::new(allowed, command))
+        });
+        fenced.await.map(drop)
     }
 
     /// Removes a pinned identity.
@@ -175,6 +213,7 @@ fn pair(cluster: &str, replication: &Handle, peer: &PeerRegion) -> v1::RegionPai
         signing_public_key: peer.signing_public.to_vec(),
         issuing_ca_spki_sha256: peer.issuing_ca_spki_sha256.to_vec(),
         witness: peer.is_witness.then_some(true),
+        known_members: Vec::new(),
     };
     v1::RegionPair {
         identity: Some(identity),

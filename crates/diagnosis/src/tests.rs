@@ -342,6 +342,15 @@ fn restored_region_gets_the_remaining_readmission_steps() {
 }
 
 #[test]
+fn recreated_region_is_admitted_rather_than_readmitted() {
+    let mut world = World::healthy();
+    world.restore(US, "NOT_ADMITTED");
+
+    let report = world.expect(&[(Kind::Fenced, Failing, US)]);
+    assert!(report.problems[0].advice.contains("kmsctl council admit"));
+}
+
+#[test]
 fn fenced_region_offers_only_the_revocations_of_its_level() {
     for (level, cause, is_offered) in [
         (13, "NOT_READMITTED", false),

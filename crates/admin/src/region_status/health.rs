@@ -220,6 +220,7 @@ fn fence_cause(state: &State) -> Option<&'static str> {
         Some(FenceReason::NewIncarnation) => "ROLLED_BACK",
         Some(FenceReason::NoPeers) => "NO_PEERS",
         Some(FenceReason::Readmission) => "NOT_READMITTED",
+        Some(FenceReason::Admission) => "NOT_ADMITTED",
         Some(FenceReason::Keys(_) | FenceReason::Homes(_)) | None => "CATCHING_UP",
     })
 }

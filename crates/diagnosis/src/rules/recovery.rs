@@ -168,7 +168,7 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         .and_then(|health| health.fence_cause.as_deref());
 
     let level = region.best_node().map_or(0, |node| node.feature_level);
-    let is_restored = !matches!(cause, Some("ROLLED_BACK" | "DISMISSED"));
+    let is_restored = !matches!(cause, Some("ROLLED_BACK" | "DISMISSED" | "NOT_ADMITTED"));
     let identities = if level >= KEPT_REVOCATIONS_LEVEL && is_restored {
         " In accounts whose home it was, you can also delete access keys and remove permissions."
     } else {
@@ -194,6 +194,12 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         Some("DISMISSED") => problem("the council dismissed it while it was lost")
             .runbook("docs/runbooks/abandon-region.md")
             .advice("It has missed revocations, and cannot rejoin with these disks. Stop its nodes."),
+        Some("NOT_ADMITTED") => problem("it was recreated empty, and the council has not admitted it")
+            .runbook("docs/runbooks/recreate-region.md")
+            .advice(
+                "Run `kmsctl setup apply` again. Without a topology file, pair it with every region, and run \
+                 `kmsctl council admit` in one of them.",
+            ),
         // A backup from before the pairing has no peers, but the regions that know this one have newer state.
         Some("NO_PEERS") if topology.links_to(region).is_empty() => {
             problem("it was restored, and has no peer from which to catch up")

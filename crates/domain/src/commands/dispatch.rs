@@ -24,8 +24,8 @@ use super::messages::{accept_identity, accept_shipment, record_identity_receipt,
 use super::multi_region::{link_key, replicate_key, update_primary_region};
 use super::proxy_stores;
 use super::recovery::{
-    abandon_replicas, exclude_replicas, join_council, lift_fence, record_return, record_rollback,
-    remake_replicas, restore_blocks, settle_disputes, settle_loss, settle_lost_revocation,
+    abandon_replicas, exclude_replicas, join_council, lift_fence, record_predecessor, record_return,
+    record_rollback, remake_replicas, restore_blocks, settle_disputes, settle_loss, settle_lost_revocation,
     settle_rolled_back, take_homes,
 };
 use super::regions::{

@@ -455,6 +455,13 @@ pub struct LiftFence {
     pub alone: bool,
 }
 
+/// Fences a new site, because the council has had an earlier site of its name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordPredecessor {
+    /// The incarnation of the earlier site.
+    pub incarnation: Incarnation,
+}
+
 /// Fences this region, because the council dismissed it while it was lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordDismissal {

@@ -25,6 +25,8 @@ pub enum FenceReason {
     NewIncarnation,
     /// The council has not readmitted the region.
     Readmission,
+    /// The site was created empty under the name of an earlier one, and the council has not admitted it.
+    Admission,
     /// Other regions have not yet confirmed this many restored copies of multi-Region keys.
     Keys(usize),
     /// This many identities have a lost home region, and have not yet arrived from their new one.
@@ -44,6 +46,10 @@ impl fmt::Display for FenceReason {
                 "the other regions have not readmitted it: pair it with each of them and run \
                  `kmsctl disaster readmit` in one of them, or run `kmsctl council refound` here if all \
                  regions were restored",
+            ),
+            Self::Admission => f.write_str(
+                "it replaces an earlier site of its name, and gets that site's keys only as a council member: \
+                 pair it with every region, and run `kmsctl council admit` in one of them",
             ),
             Self::Keys(1) => f.write_str("other regions have not yet confirmed 1 multi-Region key"),
             Self::Keys(count) => write!(
@@ -72,6 +78,7 @@ impl State {
             RegionStatus::Serving => return None,
             RegionStatus::RolledBack => return Some(FenceReason::NewIncarnation),
             _ if self.peers().next().is_none() => return Some(FenceReason::NoPeers),
+            RegionStatus::AwaitingReadmission if self.is_new_site() => return Some(FenceReason::Admission),
             RegionStatus::AwaitingReadmission => return Some(FenceReason::Readmission),
             RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder => {}
         }

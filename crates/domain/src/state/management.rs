@@ -6,11 +6,12 @@
 use super::copies::is_known_to_hold;
 use super::{LossStatus, State};
 use crate::feature_level::MANAGEMENT_LEVEL;
-use crate::model::council::Resolution;
+use crate::model::council::{CouncilMember, Resolution};
 use crate::model::key::{Alias, Key, KeyName};
 use crate::model::rows::Region;
 use crate::vocabulary::{AccountId, AliasName, KeyId, RegionName};
 use itertools::Itertools;
+use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
@@ -164,6 +165,31 @@ impl State {
         (is_linked && has_copy_in(key, region)).then_some(key)
     }
 
+    /// The last incarnation of each present or former council member.
+    pub fn known_members(&self) -> impl Iterator<Item = &CouncilMember> {
+        let members = self
+            .resolutions
+            .values()
+            .rev()
+            .flat_map(|resolution| &resolution.motion.members);
+        let mut seen = BTreeSet::new();
+
+        members.filter(move |member| seen.insert(member.region.clone()))
+    }
+
+    /// Whether this site was bootstrapped rather than restored, and has never been a council member.
+    pub fn is_new_site(&self) -> bool {
+        let Some(own) = self.region() else {
+            return false;
+        };
+        let has_been_member = self.resolutions.values().any(|resolution| {
+            let member = resolution.motion.member(&own.name);
+            member.is_some_and(|member| member.incarnation == own.incarnation)
+        });
+
+        own.as_of.is_none() && !has_been_member
+    }
+
     /// Whether this site was created empty under the name of an earlier one, and does not have that site's keys yet.
     pub fn is_awaiting_its_keys(&self) -> bool {
         let Some(own) = self.region().filter(|own| own.fenced) else {
@@ -172,7 +198,8 @@ impl State {
         let is_empty = own.as_of.is_none() && own.rollback_reporters.is_empty() && own.dismissed_by.is_none();
         let mut resolutions = self.resolutions.values();
 
-        is_empty && resolutions.any(|resolution| resolution.lists_predecessor_of(own))
+        // Until its admission, a new site has no resolution that shows its predecessor.
+        is_empty && (self.is_new_site() || resolutions.any(|resolution| resolution.lists_predecessor_of(own)))
     }
 }
 

@@ -6,10 +6,11 @@ use kms_domain::model::command::{
     AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateKeyFor, CreateServiceKey,
     DeleteAlias, DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
     ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse,
-    PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses, RemakeReplicas,
-    RenewPeerHpkeKey, ReplicateKey, RequireBackup, RestoreBlocks, RotateKey, ScheduleKeyDeletion,
-    SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss, TagResource, TakeHomes,
-    UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
+    PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses,
+    RecordPredecessor, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup, RestoreBlocks,
+    RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss,
+    TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion,
+    VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
@@ -58,6 +59,7 @@ sampled! {
     JoinCouncil { resolutions }
     LiftFence { alone }
     RecordDismissal { resolution }
+    RecordPredecessor { incarnation }
     UpdatePeerBlocks { region, store, discard }
     RestoreBlocks { blocks }
     DisableLinkedKey { key, reported }
@@ -200,7 +202,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 112;
+pub(super) const COMMAND_KINDS: usize = 113;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -311,6 +313,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::RecordReaders(_) => 100,
         Command::DisableKmipCopy(_) => 101,
         Command::RecordDismissal(_) => 102,
+        Command::RecordPredecessor(_) => 112,
         Command::SettleLostRevocation(_) => 104,
         Command::RecoverKey(_) => 105,
         Command::AcceptGrant(_) => 106,
@@ -429,6 +432,7 @@ impl Sample for Command {
             100 => Self::RecordReaders(source.draw()),
             101 => Self::DisableKmipCopy(source.draw()),
             102 => Self::RecordDismissal(source.draw()),
+            112 => Self::RecordPredecessor(source.draw()),
             104 => Self::SettleLostRevocation(source.draw()),
             105 => Self::RecoverKey(source.draw()),
             106 => Self::AcceptGrant(source.draw()),

@@ -3,7 +3,7 @@
 use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, on};
 use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, signer};
-use kms_harness::calls::{SETTLED, iam, new_user};
+use kms_harness::calls::{SETTLED, iam, new_user, reported};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::failover::{LOST, SUCCESSOR};
 use kms_harness::names::NodeName;
@@ -373,16 +373,29 @@ async fn recreate(mut sites: Sites, count: usize) -> anyhow::Result<()> {
     sites.replace_owners_node()?;
     sites.cluster.bring_up_region(LOST).await?;
     sites.pair_with_owner().await?;
+
+    // The site has the callers' access keys before its admission, but must not look like an empty region.
+    sites.prints(&format!("-c {LOST} accounts list"), ACCOUNT).await?;
+    for (operation, request) in [
+        ("ListKeys", json!({})),
+        ("CreateKey", json!({})),
+        ("DescribeKey", on(&old.arn)),
+    ] {
+        let response = sites.send(OWNER, operation, &request).await?;
+        assert_eq!(
+            response["__type"], "KeyUnavailableException",
+            "{operation}: {response}"
+        );
+    }
+    reported(&sites.cluster, "fenced", "recreated empty").await?;
+
     sites
         .prints(&format!("-c {SUCCESSOR} council admit {LOST}"), "")
         .await?;
-
-    // The site's own endpoint lists nothing until the site has learned of its admission.
     until("the re-created site to list its keys", SETTLED, || async {
         for route in [STAND_IN, OWNER] {
             let page = sites.call(route, "ListKeys", json!({"Limit": 1000})).await?;
             let listed = page["Keys"].as_array().map_or(0, Vec::len);
-            ensure!(listed > 0 || route == STAND_IN, "the site is still empty");
             assert_eq!(listed, count, "by {route:?}");
         }
         Ok(())

@@ -124,7 +124,7 @@ async fn wait_for_resolution(
     installation.retry(&goal, attempt).await
 }
 
-/// Waits until the region is not fenced. A re-created one is, from its admission until it has its keys.
+/// Waits until the region is not fenced. A re-created one is, from its pairing until it has its keys.
 async fn wait_for_keys(installation: &Installation, region: &Region) -> Result<(), Failure> {
     let admin = &region.live()?.admin;
     let attempt = async || {

@@ -49,12 +49,20 @@ pub(super) fn check_identity(
     )
 }
 
-/// Checks that the nodes are those of the topology, belong to one incarnation, and are not fenced.
+/// Checks that the nodes are those of the topology, belong to one incarnation, and are not fenced. A recreated site may
+/// be fenced until a later step admits it.
 pub(super) fn check_nodes(installation: &Installation, region: &Region) -> Result<(), Failure> {
     let name = &region.name;
     for node @ (_, status) in &region.nodes {
         check_identity(installation, node)?;
-        if let Some(reason) = &status.fenced_reason {
+
+        let cause = status
+            .health
+            .as_ref()
+            .and_then(|health| health.fence_cause.as_deref());
+        if let Some(reason) = &status.fenced_reason
+            && cause != Some("NOT_ADMITTED")
+        {
             return refuse(&format!("{name} is fenced: {reason}"), RESTORE);
         }
     }

@@ -65,14 +65,9 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
 
 /// Whether this site was created empty, and learns from the resolution of an earlier site of its name. Like a restored
 /// one, it must then neither act for that site nor take callers, until it has the region's keys and identities.
+/// Usually it has been fenced since its pairing, but a peer or a `kmsctl` of release 0.5.0 does not tell it then.
 fn reveals_predecessor(state: &State, site: &Region, resolution: &Resolution) -> bool {
-    let has_been_member = state.resolutions.values().any(|earlier| {
-        let member = earlier.motion.member(&site.name);
-        member.is_some_and(|member| member.incarnation == site.incarnation)
-    });
-    let is_new_site = site.as_of.is_none() && !has_been_member;
-
-    is_new_site && resolution.lists_predecessor_of(site) && state.has_level(MANAGEMENT_LEVEL)
+    state.is_new_site() && resolution.lists_predecessor_of(site) && state.has_level(MANAGEMENT_LEVEL)
 }
 
 /// Checks that the resolution directly follows this region's newest one, and was validly decided.

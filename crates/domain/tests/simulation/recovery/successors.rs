@@ -8,9 +8,10 @@ use super::restored_together::delete;
 use crate::simulation::harness::losses::member;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use kms_domain::model::command::{ProtectedAccount, SetAlias};
+use kms_domain::model::command::{ProtectedAccount, RecordPredecessor, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
+use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_domain::{Command, KeyState, KmsError};
@@ -313,7 +314,7 @@ fn recreated_site_is_fenced_until_it_has_every_key() {
 
         if is_dismissed {
             dismiss_owner(&mut world);
-            admit_empty_owner(&mut world);
+            admit_empty_site(&mut world, OWNER);
         } else {
             recreate(&mut world, OWNER);
         }
@@ -336,18 +337,35 @@ fn recreated_site_is_fenced_until_it_has_every_key() {
     }
 }
 
-fn admit_empty_owner(world: &mut World) {
-    world.recreate(OWNER);
+/// Replaces a dismissed site with an empty one, which fences itself when it pairs, and has the council admit it.
+pub(super) fn admit_empty_site(world: &mut World, site: usize) {
+    let others = Vec::from_iter((0..world.regions.len()).filter(|here| *here != site));
+    world.recreate(site);
     world.heal(NetworkQuality::RELIABLE);
-    world.pair_again(OWNER, &[1, 2]);
 
-    world.resolve(&[1, 2], Vec::new());
-    let admitted = member(world.regions[OWNER].region());
+    let peer = world.regions[others[0]].state.clone();
+    let name = world.regions[site].name.clone();
+    let predecessor = peer.known_members().find(|member| member.region == name);
+    let incarnation = predecessor.unwrap().incarnation;
+    world
+        .propose_now(
+            site,
+            Command::RecordPredecessor(RecordPredecessor { incarnation }),
+        )
+        .unwrap();
+    world.pair_again(site, &others);
+
+    let state = &world.regions[site].state;
+    assert!(state.is_awaiting_its_keys());
+    assert_eq!(state.fence_reason(), Some(FenceReason::Admission));
+
+    world.resolve(&others, Vec::new());
+    let admitted = member(world.regions[site].region());
     let members = &mut world.resolutions.last_mut().unwrap().motion.members;
     members.push(admitted);
     members.sort_by(|one, other| one.region.cmp(&other.region));
 
-    for here in [1, 2, OWNER] {
+    for here in others.into_iter().chain([site]) {
         (0..world.resolutions.len()).for_each(|_| world.learn_resolution(here));
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kms_domain::model::command::{
-    AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RecordDismissal, RemakeReplicas,
-    SettleAside, SettleDisputes, SettleLoss, TakeHomes, VoteForMotion,
+    AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RecordDismissal,
+    RecordPredecessor, RemakeReplicas, SettleAside, SettleDisputes, SettleLoss, TakeHomes, VoteForMotion,
 };
 use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
 use kms_domain::model::identity::IdentityId;
@@ -14,6 +14,7 @@ use kms_domain::model::multi_region::{Possession, Shipment, ShipmentBody, Tombst
 use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Takeover};
 use kms_domain::model::recovery::{FailoverProgress, Loss};
 use kms_domain::model::rows::Region;
+use kms_domain::vocabulary::Incarnation;
 use kms_domain::{Command, Row};
 
 use super::{
@@ -337,6 +338,12 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
         (
             "record-dismissal",
             Command::RecordDismissal(RecordDismissal { resolution: 3 }),
+        ),
+        (
+            "record-predecessor",
+            Command::RecordPredecessor(RecordPredecessor {
+                incarnation: Incarnation([0x5a; 16]),
+            }),
         ),
         (
             "abandon-replicas",
