@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use aws_credential_types::Credentials;
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{SETTLED, reported};
-use kms_harness::cluster::ACCOUNT;
+use kms_harness::cluster::{ACCOUNT, Endpoint};
 use kms_harness::failover::{LOST, SUCCESSOR, pair_as_stand_ins};
 use kms_harness::kmip;
 use kms_harness::names::NodeName;
@@ -19,6 +19,7 @@ use kms_harness::wait::until;
 use kms_kmip::requests::{name, register_key};
 use serde_json::{Value, json};
 use std::fs;
+use tokio::net::TcpStream;
 
 /// Its name sorts first, so it would be the default successor.
 const WITNESS: &str = "ap-southeast-1";
@@ -374,7 +375,6 @@ async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
         .await?;
     for line in [
         format!("-c {LOST} replicate {key} {WITNESS}"),
-        format!("-c {WITNESS} keys create"),
         format!("-c {WITNESS} accounts create 444455556666 --name other"),
         format!("-c {WITNESS} disaster promote --lost {LOST} --although-it-answers --dry-run"),
         format!(
@@ -391,6 +391,19 @@ async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
             printed.contains(LOST) && printed.contains(SUCCESSOR) && !printed.contains(WITNESS),
             "{printed}"
         );
+    }
+
+    // The witness has the same listeners in its configuration as the sites.
+    for region in [SUCCESSOR, WITNESS] {
+        let node = NodeName::new(region, 1);
+        for port in [
+            cluster.port(&node, Endpoint::Client),
+            cluster.port(&node, Endpoint::Http),
+            kmip::port(cluster, &node),
+        ] {
+            let is_open = TcpStream::connect(("127.0.0.1", port)).await.is_ok();
+            assert_eq!(is_open, region != WITNESS, "port {port} of {region}");
+        }
     }
 
     // Only the sites need backups.

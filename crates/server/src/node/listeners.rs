@@ -61,6 +61,7 @@ pub(super) struct Listeners {
 }
 
 /// Opens all listeners. The Raft listener is first, because other nodes may be waiting for this node's vote.
+/// A witness opens none for callers.
 pub(super) fn listen(running: &Running) -> Result<Listeners, NodeError> {
     let mut listeners = Listeners {
         public: Vec::new(),
@@ -73,7 +74,8 @@ pub(super) fn listen(running: &Running) -> Result<Listeners, NodeError> {
     listeners.internal.push(raft(running, stop.clone())?);
 
     let service = service(running);
-    let http = running.config.http.as_ref();
+    let serves_callers = !is_witness(running);
+    let http = running.config.http.as_ref().filter(|_| serves_callers);
     let http = http.map(|http| (http, Arc::new(aws_api(running, http, Arc::clone(&service)))));
     let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
     listeners
@@ -84,6 +86,10 @@ pub(super) fn listen(running: &Running) -> Result<Listeners, NodeError> {
     listeners
         .public
         .push(admin(running, Arc::clone(&service), stop.clone())?);
+    if !serves_callers {
+        return Ok(listeners);
+    }
+
     listeners.public.extend(xks(running, &service, stop.clone())?);
     listeners.public.extend(kmip(running, &service, stop.clone())?);
     listeners.public.push(client(running, service, stop.clone())?);
@@ -93,6 +99,15 @@ pub(super) fn listen(running: &Running) -> Result<Listeners, NodeError> {
             .push(aws_clients(running, http, api, stop.clone())?);
     }
     Ok(listeners)
+}
+
+/// Whether the node belongs to a witness, to which no client may send a key or a plaintext. The setting decides only
+/// until the node has its region's state.
+fn is_witness(running: &Running) -> bool {
+    let view = running.raft.view();
+    view.state
+        .region()
+        .map_or(running.config.witness, |region| region.is_witness)
 }
 
 /// Creates the request pipeline that the listeners share.
