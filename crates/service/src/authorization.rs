@@ -314,7 +314,7 @@ impl<'a> Authorizer<'a> {
     ///
     /// # Errors
     /// If the call is addressed to a region that this site does not manage for the caller's account.
-    pub fn managed_region(&self) -> Result<Option<&'a RegionName>, KmsError> {
+    pub fn managed_region(&self) -> Result<Option<&'a RegionName>, OperationError> {
         match &self.context.addressed_region {
             Some(addressed) => check_manager(self.state, self.call, addressed).map(|()| Some(addressed)),
             None => Ok(None),

@@ -108,7 +108,11 @@ fn is_shared(key: &Key, operation: Operation) -> bool {
 }
 
 /// Checks that this site manages the caller's account in the `addressed` region. If a third site does, the call goes there.
-pub(crate) fn check_manager(state: &State, call: &Call, addressed: &RegionName) -> Result<(), KmsError> {
+pub(crate) fn check_manager(
+    state: &State,
+    call: &Call,
+    addressed: &RegionName,
+) -> Result<(), OperationError> {
     let account = call.account();
     if state.manages(addressed, account) {
         return Ok(());
@@ -121,9 +125,10 @@ pub(crate) fn check_manager(state: &State, call: &Call, addressed: &RegionName) 
         }
         return Err(KmsError::UnsupportedOperation(format!(
             "{manager} manages {addressed}. Send this request there."
-        )));
+        ))
+        .into());
     }
-    Err(KmsError::DependencyTimeout(format!(
+    Err(not_served(format!(
         "{} is standing in for {addressed} and cannot serve this request: it creates and lists keys only after a failover, \
          for protected accounts, and from feature level {MANAGEMENT_LEVEL}",
         call.context.region
@@ -240,7 +245,7 @@ impl Service {
     ///
     /// # Errors
     /// As [`Authorizer::managed_region`](crate::authorization::Authorizer::managed_region).
-    pub fn check_lists_here(&self, call: &Call) -> Result<(), KmsError> {
+    pub fn check_lists_here(&self, call: &Call) -> Result<(), OperationError> {
         match &call.context.addressed_region {
             Some(addressed) => check_manager(&self.node.view().state, call, addressed),
             None => Ok(()),

@@ -267,6 +267,27 @@ async fn manage_before_the_failback(sites: &Sites, route: Route, key: &str) -> a
     Ok(())
 }
 
+/// With this cause, `kmsctl` knows that no key was created, and asks the next partner.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn partner_reports_an_unmanaged_account_as_not_served() -> anyhow::Result<()> {
+    let sites = Sites::start("successor_unmanaged").await?;
+    sites.fail_over().await?;
+
+    for command in ["keys create", "keys list", "aliases list"] {
+        let refusal = format!(
+            "{:?}",
+            sites.kmsctl(&format!("-c {SUCCESSOR} --for-region {LOST} {command}"))
+        );
+        assert!(
+            refusal.contains("for protected accounts") && refusal.contains("nothing was changed"),
+            "{command}: {refusal}"
+        );
+    }
+    sites.cluster.passed();
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn restored_site_gets_the_successors_keys() -> anyhow::Result<()> {
