@@ -86,7 +86,8 @@ impl Key {
     }
 
     /// Whether the end of its waiting period deletes this copy. Of a protected key, only the owner's primary knows that
-    /// the deletion was not cancelled, unless the owner was dismissed and no failback is due.
+    /// the deletion was not cancelled, unless the owner was dismissed and no failback is due. A pulse checks the
+    /// dismissal too.
     pub(crate) fn is_deleted_on_schedule(&self) -> bool {
         self.owner()
             .zip(self.multi_region.as_deref())

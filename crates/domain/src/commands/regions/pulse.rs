@@ -106,8 +106,16 @@ fn destroy_due_keys(state: &State, changes: &mut Changes, log_time: Timestamp, k
 
 fn due_deletions(state: &State, log_time: Timestamp) -> impl Iterator<Item = &KeyName> {
     state.due(log_time).filter_map(|deadline| match deadline {
-        Deadline::Deletion(name) => Some(name),
+        Deadline::Deletion(name) if may_delete(state, name) => Some(name),
         _ => None,
+    })
+}
+
+/// Whether this site may complete a key's deletion. The index of deadlines sees only the key's row, which shows neither
+/// the feature level nor whether the council has dismissed the owner.
+fn may_delete(state: &State, name: &KeyName) -> bool {
+    state.key(name).is_some_and(|key| {
+        !state.is_partner_copy(key) || key.was_destroyed() || state.has_dismissed_owner(key)
     })
 }
 

@@ -8,13 +8,15 @@ use super::restored_together::delete;
 use crate::simulation::harness::losses::member;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use kms_domain::model::command::{ProtectedAccount, RecordPredecessor, SetAlias};
+use kms_domain::feature_level::MANAGEMENT_LEVEL;
+use kms_domain::model::command::{ProtectedAccount, Pulse, RecordPredecessor, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
-use kms_domain::{Command, KeyState, KmsError};
+use kms_domain::{Command, KeyState, KmsError, Row, State};
+use std::sync::Arc;
 
 const OWNER: usize = 0;
 const SUCCESSOR: usize = 1;
@@ -229,6 +231,43 @@ fn successor_deletes_a_key_a_full_period_after_the_dismissal() {
 
     pass_days(&mut world, 1);
     assert_eq!(holders(&world), [false; 2]);
+}
+
+/// A handover from a faulty primary would leave a partner with the role, and with no failback due.
+#[test]
+fn partner_deletes_a_key_only_after_a_dismissal_at_its_level() {
+    for (is_dismissed, feature_level, is_deleted) in [
+        (false, MANAGEMENT_LEVEL, false),
+        (true, MANAGEMENT_LEVEL - 1, false),
+        (true, MANAGEMENT_LEVEL, true),
+    ] {
+        let (mut world, key, _) = protected();
+        promote(&mut world, OWNER, [1, 2]);
+        delete(&mut world, SUCCESSOR, &key);
+        run_rounds(&mut world);
+        if is_dismissed {
+            dismiss_owner(&mut world);
+        }
+
+        let rows = world.regions[SUCCESSOR].state.rows().map(|mut row| {
+            match &mut row {
+                Row::Key(held) => Arc::make_mut(held).multi_region.as_mut().unwrap().lost_home = None,
+                Row::Region(region) => Arc::make_mut(region).feature_level = feature_level,
+                _ => {}
+            }
+            row
+        });
+        let mut state = State::from_rows(rows);
+
+        let readings = vec![(1, state.log_time().plus_days(31))];
+        let pulse = world.proposal(SUCCESSOR, Command::Pulse(Pulse { readings }));
+        state.apply(1_000_000, &pulse).result.unwrap();
+        assert_eq!(
+            state.key(&key).is_none(),
+            is_deleted,
+            "{is_dismissed}, level {feature_level}"
+        );
+    }
 }
 
 #[test]
