@@ -233,7 +233,7 @@ fn verified_suffix<'a, R: Reseal>(
 }
 
 /// Returns the sender's proof of possession if it verifies against this region's copy of the material.
-fn verified_possession<R: Reseal>(
+pub(super) fn verified_possession<R: Reseal>(
     state: &State,
     region: &Region,
     peer: &PeerRegion,

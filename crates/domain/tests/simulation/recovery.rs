@@ -19,3 +19,4 @@ pub(crate) mod rolled_back_changes;
 pub(crate) mod split_brain;
 pub(crate) mod stand_ins;
 mod successors;
+mod wanted_materials;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::messages::{AnyOutcome, AnyReceipt};
-use kms_domain::model::multi_region::{AcceptOutcome, GrantOutcome, IdentityOutcome, RecordId};
+use kms_domain::model::multi_region::{AcceptOutcome, GrantOutcome, IdentityOutcome, Possession, RecordId};
 use kms_domain::model::rows::PeerRegion;
+use kms_domain::vocabulary::MaterialId;
 use kms_domain::{Proposal, Reply, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
@@ -207,7 +208,21 @@ fn receipt_of(
             "a vote for a primary claim has no valid signature",
         ));
     }
+
+    let possession = response.possession.as_ref().and_then(decode_possession);
+    if receipt.is_unproven_request(state, peer, &possession.map(Box::new), reseal) {
+        return Err(ReplicationError::InvalidResponse(
+            "the region asks for key material without proving that it has a copy: upgrade it if it runs release 0.5.0",
+        ));
+    }
     Ok(receipt)
+}
+
+fn decode_possession(proof: &pb::PossessionProof) -> Option<Possession> {
+    Some(Possession {
+        material_id: MaterialId(proof.material_id.as_slice().try_into().ok()?),
+        tag: proof.tag.as_slice().try_into().ok()?,
+    })
 }
 
 async fn record_receipt(shared: &Shared, shipped: &Shipped, receipt: AnyReceipt) -> RecordResult {

@@ -79,11 +79,7 @@ impl Call {
                 settled.map_err(|_| Status::internal("the task that applies a shipment failed"))?;
             responses[position] = Some(response);
         }
-        let empty_response = || pb::ShipmentResponse { outcome: None };
-        let mut responses: Vec<_> = responses
-            .into_iter()
-            .map(|response| response.unwrap_or_else(empty_response))
-            .collect();
+        let mut responses: Vec<_> = responses.into_iter().map(Option::unwrap_or_default).collect();
 
         defer_large_receipts(&mut responses);
         Ok(responses)
@@ -145,17 +141,14 @@ impl Call {
             Ok((shipment, evaluation)) => Arc::clone(&self).receipt_for(state, shipment, evaluation).await,
             Err(error) => Err(error),
         };
-        let outcome = match result {
-            Ok(receipt) => Outcome::Receipt(receipt),
-            Err(error) => {
-                tracing::debug!(peer = %self.peer.name, %error, "failed to process a shipment");
-                PeerMetrics::of(&self.peer.name).received("unanswered");
-                Outcome::Failure(error.to_string())
+        result.unwrap_or_else(|error| {
+            tracing::debug!(peer = %self.peer.name, %error, "failed to process a shipment");
+            PeerMetrics::of(&self.peer.name).received("unanswered");
+            pb::ShipmentResponse {
+                outcome: Some(Outcome::Failure(error.to_string())),
+                possession: None,
             }
-        };
-        pb::ShipmentResponse {
-            outcome: Some(outcome),
-        }
+        })
     }
 
     async fn receipt_for(
@@ -163,7 +156,7 @@ impl Call {
         mut state: Arc<State>,
         shipment: SealedShipment,
         mut evaluation: Evaluation,
-    ) -> Result<Vec<u8>, ReplicationError> {
+    ) -> Result<pb::ShipmentResponse, ReplicationError> {
         let mut openings = 1;
         let (state, outcome) = loop {
             let command = match evaluation {
@@ -198,7 +191,15 @@ impl Call {
             reseal.sign_handover(key, from, to)
         });
         let receipt = signed.map_err(|error| ReplicationError::KeyRing(error.0))?;
-        Ok(encode_receipt(&receipt))
+
+        let possession = receipt.prove_possession(&state, &self.peer, &reseal);
+        Ok(pb::ShipmentResponse {
+            outcome: Some(Outcome::Receipt(encode_receipt(&receipt))),
+            possession: possession.map(|proof| pb::PossessionProof {
+                material_id: proof.material_id.0.to_vec(),
+                tag: proof.tag.to_vec(),
+            }),
+        })
     }
 
     fn proposal(&self, command: Command) -> Proposal {
@@ -230,6 +231,7 @@ mod tests {
         let mut responses =
             [RESPONSE_BYTES_MAX / 2, RESPONSE_BYTES_MAX / 2, 100].map(|bytes| pb::ShipmentResponse {
                 outcome: Some(Outcome::Receipt(vec![0; bytes])),
+                possession: None,
             });
         defer_large_receipts(&mut responses);
 

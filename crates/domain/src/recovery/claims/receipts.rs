@@ -29,7 +29,8 @@ named_rules! {
         /// The peer replied `Gone` for this copy, so the role belongs to another one. Record a yield to the
         /// peer, and retry after a back-off.
         ClaimantUnknown,
-        /// The peer wants this copy's materials first. Send it the record instead of the claim.
+        /// The peer wants this copy's materials first. Send it the record instead of the claim. The proposer has
+        /// checked that the peer is known or proven to have a copy.
         MaterialsWanted(Incarnation),
         /// A peer that was behind has processed the record. Record the materials that it holds. Stop sending
         /// the record once it holds all of them or makes no progress.

@@ -415,6 +415,19 @@ impl World {
         });
         let receipt = receipt.unwrap();
         self.trace_step(|| format!("region {to} responds to {:?}: {receipt:?}", shipment.record()));
+
+        // The proof travels beside the receipt, and the claimant's leader checks it before it proposes the receipt.
+        let possession = state
+            .peer(&self.regions[from].name)
+            .and_then(|claimant| receipt.prove_possession(state, claimant, &ModelCrypto));
+        let sender = &self.regions[from].state;
+        let is_unproven = sender.peer(&self.regions[to].name).is_some_and(|responder| {
+            receipt.is_unproven_request(sender, responder, &possession, &ModelCrypto)
+        });
+        if is_unproven {
+            return;
+        }
+
         self.network.send(Message::Response {
             from: to,
             to: from,
