@@ -16,6 +16,7 @@ pub(crate) mod restored_together;
 mod retirement;
 mod revocations;
 pub(crate) mod rolled_back_changes;
+mod site_changes;
 pub(crate) mod split_brain;
 pub(crate) mod stand_ins;
 mod successors;

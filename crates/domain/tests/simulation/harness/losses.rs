@@ -96,6 +96,9 @@ impl World {
         if decided == 0 || lost.is_empty() || !is_majority(voters.len()) || !is_majority(left) {
             return;
         }
+        if self.is_replacing_a_site() {
+            return;
+        }
         let lost: Vec<RegionName> = lost.into_iter().collect();
         self.event_counts.count(match false_alarm {
             Some(_) => "a healthy region was declared lost",
@@ -104,6 +107,15 @@ impl World {
         self.trace_step(|| format!("resolution {} declares {lost:?} lost", decided + 1));
         self.resolve(&voters, lost);
         self.learn_resolution(voters[0]);
+    }
+
+    /// Whether a site is retiring or dismissed. The scenario then passes the resolutions, until it has replaced that site.
+    fn is_replacing_a_site(&self) -> bool {
+        self.resolutions.last().is_some_and(|newest| {
+            let motion = &newest.motion;
+            motion.members.len() < self.regions.len()
+                || motion.lost.iter().any(|region| motion.retires(region))
+        })
     }
 
     /// Adopts the next resolution in `here`, if that region proposed it or can reach a region that has it.

@@ -3,6 +3,7 @@
 use super::failover::{promote, rotate, run_rounds};
 use super::recovered_keys::recover;
 use super::restored_together::{delete, role};
+use super::site_changes::{Coverage, partition_a_site, replace_site};
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -261,6 +262,7 @@ fn delete_and_recover(world: &mut World) -> usize {
 
 /// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
 fn run_seeds(mut workload: impl FnMut(&mut World)) {
+    let mut coverage = Coverage::default();
     for seed in seeds() {
         let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
         let mut world = installation(seed, regions, witness);
@@ -271,9 +273,16 @@ fn run_seeds(mut workload: impl FnMut(&mut World)) {
             backups.push(world.regions[restored].state.clone());
             workload(&mut world);
         }
+        if !world.allows_split_brain && world.prng.chance(30) {
+            partition_a_site(&mut world, &mut coverage);
+        }
+
         if world.allows_split_brain {
             world.heal(NetworkQuality::RELIABLE);
             world.settle_split_brain();
+        } else if witness != Some(restored) && world.prng.chance(35) {
+            replace_site(&mut world, restored, &mut workload, &mut coverage);
+            workload(&mut world);
         } else if world.prng.chance(70) {
             if world.prng.chance(20) {
                 recreate(&mut world, restored);
@@ -291,6 +300,7 @@ fn run_seeds(mut workload: impl FnMut(&mut World)) {
         pass_a_month(&mut world);
         assert_protected(&world);
     }
+    coverage.assert_complete(seeds().len());
 }
 
 fn run_randomly(world: &mut World) {
