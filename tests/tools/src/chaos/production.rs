@@ -27,7 +27,7 @@ use journal::Journal;
 use kms_harness::cluster::Cluster;
 use kms_harness::packet_filter::{drop_replication, heal, start_node};
 use operator::Operator;
-use plan::{Mishap, Plan, Step};
+use plan::{Mishap, Plan, Step, Task};
 use rand::RngExt;
 use std::io::Write;
 use std::sync::Arc;
@@ -118,7 +118,13 @@ pub async fn run(mut plan: Plan, out: impl Write + Send + 'static) -> anyhow::Re
 }
 
 async fn run_step(operator: &mut Operator, step: &Step, counts: &mut Counts) -> Result<(), Finding> {
+    let managed_before = operator.managed_failovers;
     let mut performed = Box::pin(perform(operator, step)).await;
+    if matches!(step.task, Task::FailOver | Task::Restore) {
+        counts.failovers += 1;
+        counts.managed_failovers += operator.managed_failovers - managed_before;
+    }
+
     // A node that was left out stays down until status reports it.
     if let Some(repair) = operator.terminal.end_mishap()
         && step.mishap != Mishap::LeaveOut

@@ -34,11 +34,15 @@ pub(super) struct Counts {
     lost_regions: usize,
     outage_calls: usize,
     restarts: usize,
+    pub(super) failovers: usize,
+    /// The failovers after which the successor has created a key and a grant.
+    pub(super) managed_failovers: usize,
 }
 
 impl Counts {
     pub(super) const fn is_conclusive(&self) -> bool {
-        self.restored_ciphertexts > 0 && self.outage_calls > 0 && self.restarts > 0
+        let has_tested_claims = self.restored_ciphertexts > 0 && self.outage_calls > 0 && self.restarts > 0;
+        has_tested_claims && self.managed_failovers == self.failovers
     }
 }
 
@@ -47,13 +51,16 @@ impl fmt::Display for Counts {
         write!(
             f,
             "{} attempts with revoked credentials, {} ciphertexts from {} copies of the store, \
-             {} calls during {} losses of a region, {} restarts",
+             {} calls during {} losses of a region, {} restarts, \
+             a new key and grant after {} of {} failovers",
             self.rejections,
             self.restored_ciphertexts,
             self.copies,
             self.outage_calls,
             self.lost_regions,
-            self.restarts
+            self.restarts,
+            self.managed_failovers,
+            self.failovers
         )
     }
 }

@@ -1,7 +1,7 @@
 //! Issues credentials, revokes them, and tries them at a node.
 
 use super::application::{Application, Message};
-use super::installation::{SETUP, SITES};
+use super::installation::{SETUP, SITES, balancer_port};
 use super::operator::Operator;
 use super::plan::{Step, Task};
 use anyhow::{Context, bail, ensure};
@@ -33,6 +33,7 @@ pub(super) struct Credential {
 
 /// A caller whose only permissions are grants that are never revoked.
 pub(super) struct Grantee {
+    user: String,
     pub(super) credentials: Credentials,
     /// A message under each of the granted keys.
     pub(super) messages: Vec<Message>,
@@ -200,9 +201,27 @@ impl Operator {
             self.add_grant(message, &user).await?;
         }
         Ok(Grantee {
+            user,
             credentials,
             messages,
         })
+    }
+
+    /// Grants the key of a message to the grantee, who must then decrypt all granted messages of that region.
+    pub(super) async fn extend_grantee(&mut self, message: Message) -> anyhow::Result<()> {
+        let user = self.grantee.as_ref().context("there is no grantee")?.user.clone();
+        self.add_grant(&message, &user).await?;
+
+        let site = message.owner;
+        let grantee = self.grantee.as_mut().context("there is no grantee")?;
+        grantee.messages.push(message);
+
+        let messages = grantee.messages.clone();
+        let caller = self
+            .application
+            .caller_at(balancer_port(site), site, &grantee.credentials)?;
+        until("the grantee's calls", SETTLED, || caller.decrypt(&messages)).await?;
+        Ok(())
     }
 
     /// Creates a user who may decrypt a message under a new key. Returns the command that ends that.

@@ -48,6 +48,8 @@ pub(super) struct Operator {
     pub(super) revoked: Vec<Credential>,
     /// The number of names that credentials have used.
     pub(super) names: u64,
+    /// The number of failovers after which the successor has created a key and a grant.
+    pub(super) managed_failovers: usize,
 }
 
 impl Operator {
@@ -88,6 +90,7 @@ impl Operator {
             home: SITES[0],
             revoked: Vec::new(),
             names: 0,
+            managed_failovers: 0,
         };
         for site in SITES {
             let caller = operator.application.caller(site)?;
@@ -278,7 +281,7 @@ impl Operator {
         Ok(fs::remove_dir_all(before.node(&old).data())?)
     }
 
-    /// Follows docs/runbooks/lost-region.md, and rotates one of the site's keys at its partner.
+    /// Follows docs/runbooks/lost-region.md, and then rotates a key, creates a key and uses grants at the successor.
     async fn fail_over(&mut self, lost: &'static str) -> anyhow::Result<()> {
         let cluster = self.installation.cluster();
         self.journal.note(&format!("{lost} is down"));
@@ -306,7 +309,15 @@ impl Operator {
             caller.encrypt_under_new_key()
         })
         .await?;
-        self.application.messages().push(message);
+        self.application.messages().push(message.clone());
+
+        let report = format!(
+            "   {successor} has created {} and a grant, and the grants of {lost} work there",
+            message.key
+        );
+        Box::pin(self.extend_grantee(message)).await?;
+        self.journal.announce(&report);
+        self.managed_failovers += 1;
         Ok(())
     }
 
