@@ -1,8 +1,9 @@
-//! Retires a running site behind HAProxy, with approvals, while its callers keep its name.
+//! Retires a running site behind HAProxy with the commands of the runbook, and with approvals. Its callers keep its name.
 
 use super::{AS_ALICE, HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, Credentials};
+use kms_harness::documented_commands::{check_output, fenced_blocks};
 use kms_harness::haproxy::Haproxy;
 use kms_harness::ports::PortBlock;
 use kms_harness::programs::shell;
@@ -17,9 +18,7 @@ use std::time::Duration;
 
 const SETUP: &str = "kmsctl setup topology.toml --out prod";
 const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
-
-/// One site and a witness would not be a valid topology, so the witness leaves too.
-const RETIRE: &str = "kmsctl setup apply topology.toml --out prod --retire us-east-1 --retire arbiter";
+const RUNBOOK: &str = include_str!("../../../../docs/runbooks/retire-site.md");
 
 /// Runs the command `$retire` with its approvals, and kills it after the failover.
 const INTERRUPT: &str = r"
@@ -163,9 +162,28 @@ async fn use_key(client: &AwsClient, callers: &[Credentials], arn: &Value) -> an
     Ok(())
 }
 
+/// Returns the command in a section of the runbook, and the output that the section shows.
+fn printed(heading: &str) -> anyhow::Result<(String, String)> {
+    let blocks = fenced_blocks(RUNBOOK, heading)?;
+    let block = |wanted: &str| {
+        let found = blocks.iter().find(|(language, _)| *language == wanted);
+        found.map(|(_, text)| text.trim().to_owned())
+    };
+
+    let command = block("sh").with_context(|| format!("{heading} has no command"))?;
+    Ok((command, block("text").unwrap_or_default()))
+}
+
 /// Checks everything that must stop the retirement, and then retires the site.
 async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<()> {
     installation.write_topology("stand_in.retired = ['us-east-1']")?;
+
+    let (list, shown) = printed("## 2. List what exists only there")?;
+    check_output(&installation.run(&format!("{list} 2>&1 || true")).await?, &shown)?;
+
+    // One site and a witness would not be a valid topology, so the witness leaves too.
+    let (command, shown) = printed("## 3. Retire the site")?;
+    let command = format!("{command} --retire arbiter");
 
     let listed = installation.run(&format!("{APPLY} --yes")).await?;
     ensure!(
@@ -174,7 +192,7 @@ async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<(
     );
     ensure!(!listed.contains("unprotect"), "{listed}");
 
-    let refused = installation.refusal(RETIRE).await?;
+    let refused = installation.refusal(&command).await?;
     ensure!(
         refused.contains("1 key would be lost") && refused.contains(imported),
         "{refused}"
@@ -182,18 +200,21 @@ async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<(
 
     // `command` bypasses the function that fetches the approvals.
     let unapproved = installation
-        .refusal(&format!("command {RETIRE} --accept-loss"))
+        .refusal(&format!("command {command} --accept-loss"))
         .await?;
     ensure!(unapproved.contains("kmsctl approve"), "{unapproved}");
     let council = installation.run("kmsctl -o json council status").await?;
     ensure!(council.contains(r#""Resolution": 1,"#), "{council}");
 
     installation
-        .run(&format!("retire='{RETIRE} --accept-loss'{INTERRUPT}"))
+        .run(&format!("retire='{command} --accept-loss'{INTERRUPT}"))
         .await?;
-    installation.run(&format!("{RETIRE} --accept-loss")).await?;
+    let resumed = installation
+        .run(&format!("cat interrupted.log; {command} --accept-loss"))
+        .await?;
+    check_output(&resumed, &shown)?;
 
-    let repeated = installation.run(RETIRE).await?;
+    let repeated = installation.run(&command).await?;
     ensure!(repeated.contains("us-east-1 is already retired"), "{repeated}");
     Ok(())
 }
@@ -272,12 +293,14 @@ async fn retiring_a_running_site_fails_no_call_of_a_protected_key() -> anyhow::R
     .await?;
 
     // The new configuration has only the successor's nodes.
-    installation.run(SETUP).await?;
+    let (update, _) = printed("## 4. Update the files")?;
+    installation.run(&update).await?;
     installation.start_haproxy("haproxy-after.log")?;
     installation.haproxy.await_reload().await?;
     use_key(&client, &callers, arn).await?;
 
-    let status = installation.run("kmsctl status || true").await?;
+    let (verify, _) = printed("## Verify")?;
+    let status = installation.run(&format!("{verify} || true")).await?;
     for expected in ["1 key stops (no stand-in)", "no second copy"] {
         assert!(status.contains(expected), "{expected}: {status}");
     }

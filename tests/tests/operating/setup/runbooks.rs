@@ -1,4 +1,4 @@
-//! Runs the runbooks for a lost node and a new region as printed. The nodes run in their generated folders, on
+//! Runs the runbooks for a lost node, a new region and a move as printed. The nodes run in their generated folders, on
 //! loopback, which takes the place of the `console` blocks.
 
 use super::{AS_ALICE, HEADER, Nodes, WITHIN};
@@ -12,10 +12,12 @@ use kms_harness::scratch::Scratch;
 use kms_harness::test_cluster::binaries;
 use kms_harness::wait::until;
 use nix::sys::signal::Signal;
+use serde_json::Value;
 use std::fs;
 
 pub(super) const ADD_REGION: &str = include_str!("../../../../docs/runbooks/add-region.md");
 const LOST_NODE: &str = include_str!("../../../../docs/runbooks/lost-node.md");
+const MOVE_REGION: &str = include_str!("../../../../docs/runbooks/move-region.md");
 
 const SETUP: &str = "kmsctl setup topology.toml --out prod";
 const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
@@ -43,7 +45,10 @@ impl Site {
 
     fn write_topology(&self, text: &str) -> anyhow::Result<()> {
         let mut text = format!("{HEADER}home_region = 'us-east-1'\n{text}");
-        for (index, host) in (1..).zip(["us-1", "us-2", "us-3", "us-4", "sa-1", "sa-2", "sa-3"]) {
+        let hosts = [
+            "us-1", "us-2", "us-3", "us-4", "sa-1", "sa-2", "sa-3", "new-1", "new-2", "new-3",
+        ];
+        for (index, host) in (1..).zip(hosts) {
             let address = format!("localhost:{}", self.ports.base() + 10 * index);
             text = text.replace(&format!("{host}.example.com"), &address);
         }
@@ -122,6 +127,41 @@ async fn lost_node_is_replaced_in_five_steps() -> anyhow::Result<()> {
     site.retry("kmsctl status | grep 3/3").await?;
     let again = site.run(&format!("{APPLY} --yes")).await?;
     assert!(!again.contains("done  "), "{again}");
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn region_moves_to_new_nodes_with_its_keys() -> anyhow::Result<()> {
+    let mut site = Site::start(&format!(
+        "{ONE_NODE}2 = 'us-2.example.com'\n3 = 'us-3.example.com'\n"
+    ))
+    .await?;
+    site.run(APPLY).await?;
+    let created: Value = serde_json::from_str(&site.retry("kmsctl -o json keys create").await?)?;
+    let key = created["KeyMetadata"]["KeyId"].as_str().context("no key id")?;
+    site.run(&format!(
+        "echo moved > plain; kmsctl encrypt {key} --in plain --out ciphertext"
+    ))
+    .await?;
+
+    site.follow(MOVE_REGION, "").await?;
+    for id in 1..=3 {
+        let old = NodeFiles {
+            folder: site.scratch.path().join(format!("prod/us-east-1/node-{id}")),
+        };
+        if old.running().is_some() {
+            old.signal(Signal::SIGKILL)?;
+            old.wait_gone(WITHIN)?;
+        }
+    }
+
+    site.retry("kmsctl status | grep 3/3").await?;
+    assert_eq!(
+        site.retry("kmsctl decrypt --in ciphertext").await?.trim(),
+        "moved"
+    );
     site.scratch.passed();
     Ok(())
 }
