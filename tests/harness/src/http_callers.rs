@@ -1,6 +1,7 @@
 //! HTTP callers that behave like AWS clients. Each sends signed JSON POST requests on its own persistent TLS
 //! connection, over HTTP/1.1 or, if negotiated, HTTP/2.
 
+use crate::aws_client::signer;
 use crate::aws_profiles::AwsCredentials;
 use crate::load::{LoadResult, closed_loop};
 use anyhow::Context;
@@ -127,14 +128,21 @@ impl Call {
         operation: &'static str,
         body: impl Into<Bytes>,
     ) -> Self {
-        let AwsCredentials {
-            access_key_id,
-            secret_access_key,
-        } = credentials;
+        Self::as_caller(port, region, signer(credentials.clone()), operation, body)
+    }
+
+    /// Like [`Call::to_port`], for credentials that may be those of a session.
+    pub fn as_caller(
+        port: u16,
+        region: &str,
+        caller: Credentials,
+        operation: &'static str,
+        body: impl Into<Bytes>,
+    ) -> Self {
         Self {
             host: format!("{SERVER_NAME}:{port}"),
             region: region.to_owned(),
-            identity: Credentials::from_keys(access_key_id, secret_access_key, None).into(),
+            identity: caller.into(),
             operation,
             body: body.into(),
         }

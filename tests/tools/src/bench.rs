@@ -36,6 +36,7 @@ pub mod sizing;
 mod stalls;
 pub mod steady;
 pub mod storm;
+pub mod tenants;
 pub mod threads;
 pub mod timing;
 pub mod usage;

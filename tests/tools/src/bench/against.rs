@@ -11,7 +11,20 @@ use kms_harness::test_cluster::TestCluster;
 use std::path::Path;
 use std::sync::Arc;
 
-const REGION: &str = "us-east-1";
+pub(super) const REGION: &str = "us-east-1";
+
+/// Starts a region whose nodes run `kmsd`, or else this build.
+pub(super) async fn start_region(kmsd: Option<&Path>, nodes: u64) -> anyhow::Result<TestCluster> {
+    let cluster = TestCluster::make("bench-against", &[REGION], nodes, |_| ()).await?;
+    let kmsd = std::path::absolute(kmsd.unwrap_or(&cluster.binaries().kmsd))?;
+    for node in cluster.nodes() {
+        let started = cluster.node(&node).start(&kmsd, cluster.environment(&node));
+        started.with_context(|| format!("cannot start {}", kmsd.display()))?;
+    }
+
+    cluster.bring_up_region(REGION).await?;
+    Ok(cluster)
+}
 
 struct Side {
     cluster: TestCluster,
@@ -22,13 +35,7 @@ struct Side {
 impl Side {
     /// Starts three nodes of `kmsd`, or else of this build.
     async fn start(kmsd: Option<&Path>) -> anyhow::Result<Self> {
-        let cluster = TestCluster::make("bench-against", &[REGION], 3, |_| ()).await?;
-        let kmsd = std::path::absolute(kmsd.unwrap_or(&cluster.binaries().kmsd))?;
-        for node in cluster.nodes() {
-            let started = cluster.node(&node).start(&kmsd, cluster.environment(&node));
-            started.with_context(|| format!("cannot start {}", kmsd.display()))?;
-        }
-        cluster.bring_up_region(REGION).await?;
+        let cluster = start_region(kmsd, 3).await?;
         let leader = wait_for_leader(&cluster, REGION).await?;
         Ok(Self {
             connections: Connections::open(&cluster, &cluster.address(&leader, Endpoint::Client))?,

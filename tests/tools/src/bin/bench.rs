@@ -17,8 +17,8 @@ use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
     against, audit, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip,
-    partitions, profile, protection, readiness, recovery, rotation, runs, sizing, steady, threads, timing,
-    vault,
+    partitions, profile, protection, readiness, recovery, rotation, runs, sizing, steady, tenants, threads,
+    timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ struct Arguments {
     /// Only check that every operation works, without thresholds (about 20 seconds).
     #[arg(long, global = true)]
     smoke: bool,
-    /// Number of keys for the restart, size, drain, rotation, protection and KMIP benchmarks.
+    /// Number of keys, for the benchmarks that need many.
     #[arg(long, global = true, default_value_t = 100_000)]
     keys: u64,
     /// Duration of each load, in seconds [default: 2].
@@ -103,6 +103,12 @@ enum Part {
     Against {
         /// The other `kmsd`.
         kmsd: PathBuf,
+    },
+    /// Compare the processor time of GenerateDataKey for 2,000 sessions and `--keys` keys with that for one key.
+    Tenants {
+        /// The `kmsd` of release 0.5.0, with which to compare the rate for one key.
+        #[arg(long, value_name = "KMSD")]
+        against: Option<PathBuf>,
     },
     /// Measure the cost of the audit record for Encrypt.
     Audit,
@@ -316,6 +322,9 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         Some(Part::Growth) => Some(Box::pin(growth::measure(settings, &mut out)).await?),
         Some(Part::Readiness) => Some(Box::pin(readiness::measure(settings)).await?),
         Some(Part::Against { kmsd }) => Some(Box::pin(against::measure(kmsd, settings)).await?),
+        Some(Part::Tenants { against }) => {
+            Some(Box::pin(tenants::cost::measure(against.as_deref(), settings)).await?)
+        }
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
         Some(Part::Sizing) => Some(Box::pin(sizing::measure(settings)).await?),
         Some(Part::Partitions(options)) => {

@@ -1,15 +1,17 @@
-//! A minimal load generator for HTTP/1.1 without TLS.
+//! A minimal load generator for HTTP/1.1, by default without TLS.
 //!
 //! The generator shares the processors with the servers, so every microsecond that it uses lowers their rate.
 //! Like `wrk`, it runs on one thread, writes prepared bytes, and parses only the framing of a response.
 
 use anyhow::Context;
 use bytes::Bytes;
+use futures_util::future::try_join_all;
+use kms_harness::http_callers::Target;
 use kms_harness::load::{LoadResult, closed_loop};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -40,9 +42,22 @@ impl PlainLoad {
     /// # Errors
     /// Fails if the server stops responding.
     pub async fn run(self, callers: usize, duration: Duration) -> anyhow::Result<(LoadResult, Vec<Vec<u8>>)> {
+        self.run_over(None, callers, duration).await
+    }
+
+    /// Like [`PlainLoad::run`]. With `tls`, the callers connect to that server instead of the load's port.
+    ///
+    /// # Errors
+    /// Fails if the server stops responding.
+    pub async fn run_over(
+        self,
+        tls: Option<Target>,
+        callers: usize,
+        duration: Duration,
+    ) -> anyhow::Result<(LoadResult, Vec<Vec<u8>>)> {
         let generate = async move {
             let connections: Vec<_> = (0..callers)
-                .map(|_| Mutex::new(Connection::new(self.port)))
+                .map(|_| Mutex::new(Connection::over(self.port, tls.clone())))
                 .collect();
             let shared = Arc::new((self, connections));
             let for_callers = Arc::clone(&shared);
@@ -112,35 +127,76 @@ pub async fn request_json(port: u16, request: &[u8]) -> anyhow::Result<Value> {
     }
 }
 
+/// Sends each of `requests` once, on `callers` connections.
+///
+/// # Errors
+/// Fails if a connection fails or a status is not a success.
+pub async fn send_each(
+    port: u16,
+    tls: Option<&Target>,
+    requests: &[Bytes],
+    callers: usize,
+) -> anyhow::Result<()> {
+    let shares = requests.chunks(requests.len().div_ceil(callers).max(1));
+    let sending = shares.map(|share| async move {
+        let mut connection = Connection::over(port, tls.cloned());
+        for request in share {
+            let response = timeout(RESPONSE_WITHIN, connection.exchange(request)).await;
+            response.context("the server did not respond")??;
+        }
+        anyhow::Ok(())
+    });
+    try_join_all(sending).await.map(drop)
+}
+
+/// A socket with or without TLS.
+trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for S {}
+
 /// A connection that opens on first use, and again after it was closed.
 struct Connection {
     port: u16,
-    socket: Option<TcpStream>,
+    tls: Option<Target>,
+    socket: Option<Box<dyn Socket>>,
     received: Vec<u8>,
     body: Vec<u8>,
 }
 
 impl Connection {
     fn new(port: u16) -> Self {
+        Self::over(port, None)
+    }
+
+    fn over(port: u16, tls: Option<Target>) -> Self {
         Self {
             port,
+            tls,
             socket: None,
             received: Vec::new(),
             body: Vec::new(),
         }
     }
 
+    async fn open(&self) -> anyhow::Result<Box<dyn Socket>> {
+        if let Some(target) = &self.tls {
+            // The future of a handshake is large, and would enlarge that of every request.
+            return Ok(Box::new(Box::pin(target.connect()).await?));
+        }
+
+        let socket = TcpStream::connect(("127.0.0.1", self.port)).await?;
+        socket.set_nodelay(true)?;
+        Ok(Box::new(socket))
+    }
+
     /// Sends a request and returns the body of the response, whose status must be a success.
     async fn exchange(&mut self, request: &[u8]) -> anyhow::Result<&[u8]> {
         let mut socket = match self.socket.take() {
             Some(socket) => socket,
-            None => {
-                let socket = TcpStream::connect(("127.0.0.1", self.port)).await?;
-                socket.set_nodelay(true)?;
-                socket
-            }
+            None => self.open().await?,
         };
         socket.write_all(request).await?;
+        socket.flush().await?;
         self.received.clear();
         let head = loop {
             self.received.reserve(READ_BYTES);
