@@ -96,6 +96,15 @@ pub fn pair_as_stand_ins(cluster: &Cluster) -> anyhow::Result<()> {
     nodes.try_for_each(|node| append_config(cluster, &node, &pair_section(cluster)))
 }
 
+/// Makes a region a witness. Call it before its nodes start.
+pub fn make_witness(cluster: &Cluster, region: &str) -> anyhow::Result<()> {
+    for node in cluster.nodes_of(region) {
+        let path = cluster.node(&node).config();
+        fs::write(&path, format!("witness = true\n{}", fs::read_to_string(&path)?))?;
+    }
+    Ok(())
+}
+
 /// Lets `kmsctl` fall back from [`LOST`] to the contexts `stand_ins`, until the cluster's nodes change.
 pub fn let_kmsctl_fall_back(cluster: &Cluster, stand_ins: &[&str]) -> anyhow::Result<()> {
     let path = cluster.kmsctl_config();

@@ -31,6 +31,7 @@ pub mod rotation;
 pub mod run;
 pub mod runs;
 pub mod scale;
+mod sites;
 mod sizes;
 pub mod sizing;
 mod stalls;

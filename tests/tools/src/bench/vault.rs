@@ -5,6 +5,7 @@
 
 pub mod chart;
 mod cluster;
+pub mod production;
 pub mod service;
 
 pub use cluster::find_program;
@@ -13,6 +14,7 @@ use crate::bench::operations::{CALLERS, Fixture};
 use crate::bench::report::{Figure, Report, Threshold, median};
 use crate::bench::run::{Settings, report};
 use crate::bench::scale::pids;
+use crate::bench::tenants::{RequestPool, Workload};
 use crate::bench::usage::wait_until_quiet;
 use anyhow::Context;
 use cluster::VaultCluster;
@@ -130,8 +132,38 @@ struct Comparison<'a> {
     leader: &'a NodeName,
     settings: &'a Settings,
     vault: VaultCluster,
-    concord: Service,
-    transit: Service,
+    clients: Clients,
+}
+
+/// What the callers send to the two services.
+enum Clients {
+    /// One caller's requests for one key.
+    Single { concord: Service, transit: Service },
+    /// The GenerateDataKey calls of many callers for many keys.
+    Tenants { concord: Workload, transit: RequestPool },
+}
+
+impl Clients {
+    async fn load(
+        &self,
+        side: Side,
+        work: Work,
+        callers: usize,
+        duration: Duration,
+    ) -> anyhow::Result<LoadResult> {
+        let service = match (self, side) {
+            (Self::Single { concord, .. }, Side::Concord) => concord,
+            (Self::Single { transit, .. }, _) => transit,
+            (Self::Tenants { concord, .. }, Side::Concord) => {
+                return concord.pool(duration)?.load(callers, duration).await;
+            }
+            (Self::Tenants { transit, .. }, _) => return transit.load(callers, duration).await,
+        };
+
+        let (result, samples) = service.load(work, callers, duration).await?;
+        service.verify(work, &samples).await?;
+        Ok(result)
+    }
 }
 
 /// Starts Vault beside a running region whose HTTP listeners have no TLS, and measures every case.
@@ -144,10 +176,10 @@ pub async fn compare(
     settings: &Settings,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<Report> {
-    let vault = VaultCluster::start(&find_program()?, cluster.folder().join("vault")).await?;
+    let vault = VaultCluster::start(&find_program()?, cluster.folder().join("vault"), None).await?;
     let version = vault.version().await?;
     writeln!(out, "comparing with Vault {version}")?;
-    let comparison = Comparison {
+    let clients = Clients::Single {
         concord: Service::Concord {
             port: cluster.port(leader, Endpoint::Http),
             region: leader.region.clone(),
@@ -158,6 +190,9 @@ pub async fn compare(
             port: vault.active_port(),
             token: vault.enable_transit().await?,
         },
+    };
+    let comparison = Comparison {
+        clients,
         cluster,
         leader,
         settings,
@@ -221,13 +256,7 @@ impl Comparison<'_> {
             wait_until_quiet(&servers, QUIET_WINDOW).await?;
             case.callers
         };
-        let service = if side == Side::Concord {
-            &self.concord
-        } else {
-            &self.transit
-        };
-        let (result, samples) = service.load(case.work, callers, duration).await?;
-        service.verify(case.work, &samples).await?;
+        let result = self.clients.load(side, case.work, callers, duration).await?;
         if side == Side::AuditedVault {
             self.vault.disable_audit().await?;
         }

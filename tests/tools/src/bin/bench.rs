@@ -80,6 +80,10 @@ enum Part {
     ///
     /// Needs `vault` in the folder that CONCORD_PROGRAMS names, or in PATH.
     Vault,
+    /// Compare with Vault over HTTPS, for 2,000 sessions and `--keys` protected keys with their own policies.
+    ///
+    /// Needs `vault`, like the comparison with one key.
+    Production,
     /// Draw the results of `vault` as an SVG file beside them, and print their ratios as a Markdown table.
     Chart {
         /// The file that `vault --json` has written.
@@ -339,12 +343,17 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     if let Some(figures) = figures {
         return report(settings, figures).map(Some);
     }
-    if matches!(arguments.part, Some(Part::Vault))
+    if matches!(arguments.part, Some(Part::Vault | Part::Production))
         && let Err(missing) = vault::find_program()
     {
         anyhow::ensure!(settings.smoke, missing);
         skipped("comparison with Vault", &missing.to_string());
         return Ok(None);
+    }
+    if matches!(arguments.part, Some(Part::Production)) {
+        return Box::pin(vault::production::compare(settings, &mut out))
+            .await
+            .map(Some);
     }
     let (regions, nodes) = match arguments.part {
         Some(Part::Protection | Part::Grants) => (&REGIONS[..2], 1),

@@ -1,8 +1,10 @@
 //! Runs three Vault nodes with integrated Raft storage and the Transit engine, on the loopback address.
 
-use crate::bench::http::plain::request_json;
+use crate::bench::http::plain::{request_json, send_each};
+use crate::bench::operations::CALLERS;
 use anyhow::Context;
 use bytes::Bytes;
+use kms_harness::certificates::CertificateFiles;
 use kms_harness::files::{private_folder, write_private};
 use kms_harness::ports::PortBlock;
 use kms_harness::wait::until;
@@ -58,8 +60,12 @@ pub(super) struct VaultCluster {
 }
 
 impl VaultCluster {
-    /// Starts the nodes in `folder`, and waits until all of them vote.
-    pub(super) async fn start(program: &Path, folder: PathBuf) -> anyhow::Result<Self> {
+    /// Starts the nodes in `folder`, and waits until all of them vote. With `tls`, each also has an HTTPS listener.
+    pub(super) async fn start(
+        program: &Path,
+        folder: PathBuf,
+        tls: Option<&CertificateFiles>,
+    ) -> anyhow::Result<Self> {
         let mut vault = Self {
             nodes: Vec::new(),
             folder,
@@ -67,7 +73,7 @@ impl VaultCluster {
             ports: PortBlock::take()?,
         };
         for node in 0..NODES {
-            let child = vault.spawn(program, node)?;
+            let child = vault.spawn(program, node, tls)?;
             vault.nodes.push(child);
         }
         for node in 0..NODES {
@@ -81,13 +87,16 @@ impl VaultCluster {
         Ok(vault)
     }
 
-    fn spawn(&self, program: &Path, node: u16) -> anyhow::Result<Child> {
+    fn spawn(&self, program: &Path, node: u16, tls: Option<&CertificateFiles>) -> anyhow::Result<Child> {
         let folder = self.folder.join(format!("node-{node}"));
         private_folder(&folder.join("data"))?;
-        write_private(
-            &folder.join("vault.hcl"),
-            configuration(node, self.port(node)).as_bytes(),
-        )?;
+
+        let mut text = configuration(node, self.port(node));
+        if let Some(files) = tls {
+            text += &tls_listener(self.tls_port(node), files);
+        }
+        write_private(&folder.join("vault.hcl"), text.as_bytes())?;
+
         let log = File::create(folder.join("vault.log"))?;
         Command::new(program)
             .args(["server", "-config", "vault.hcl"])
@@ -150,6 +159,21 @@ impl VaultCluster {
         )
     }
 
+    /// Creates Transit keys that derive a key from each request's context.
+    pub(super) async fn create_derived_keys(&self, names: &[String]) -> anyhow::Result<()> {
+        let settings = json!({"derived": true});
+        let request = |name: &String| {
+            serialize(
+                "POST",
+                &format!("transit/keys/{name}"),
+                &self.root_token,
+                &settings,
+            )
+        };
+        let requests: Vec<Bytes> = names.iter().map(request).collect();
+        send_each(self.active_port(), None, &requests, CALLERS).await
+    }
+
     /// Enables a file audit device with its default settings. No request may be in flight.
     pub(super) async fn enable_audit(&self) -> anyhow::Result<()> {
         let device = json!({"type": "file", "options": {"file_path": self.audit_file()}});
@@ -179,6 +203,10 @@ impl VaultCluster {
         self.port(0)
     }
 
+    pub(super) fn active_tls_port(&self) -> u16 {
+        self.tls_port(0)
+    }
+
     pub(super) fn pids(&self) -> impl Iterator<Item = u32> {
         self.nodes.iter().map(Child::id)
     }
@@ -192,11 +220,16 @@ impl VaultCluster {
         self.ports.base() + 2 * node
     }
 
+    /// The HTTPS port of a node. Vault also takes the next one.
+    fn tls_port(&self, node: u16) -> u16 {
+        self.port(NODES + node)
+    }
+
     async fn get(&self, path: &str) -> anyhow::Result<Value> {
         self.call(0, "GET", path, Value::Null).await
     }
 
-    async fn post(&self, path: &str, body: Value) -> anyhow::Result<Value> {
+    pub(super) async fn post(&self, path: &str, body: Value) -> anyhow::Result<Value> {
         self.call(0, "POST", path, body).await
     }
 
@@ -223,6 +256,20 @@ pub(super) fn text(response: &Value, pointer: &str) -> anyhow::Result<String> {
     Ok(found
         .with_context(|| format!("the response has no {pointer}"))?
         .to_owned())
+}
+
+fn tls_listener(port: u16, files: &CertificateFiles) -> String {
+    let certificate = files.certificate.display();
+    let key = files.key.display();
+    format!(
+        r#"
+listener "tcp" {{
+  address       = "127.0.0.1:{port}"
+  tls_cert_file = "{certificate}"
+  tls_key_file  = "{key}"
+}}
+"#
+    )
 }
 
 /// Returns the configuration of a node. Raft's timeouts are three times their minimum, which keeps the leader
