@@ -47,8 +47,15 @@ impl PortBlock {
     /// # Errors
     /// Fails if the block is in use.
     pub fn take_release_block() -> anyhow::Result<Self> {
-        Self::take_at(RELEASES)?
-            .with_context(|| format!("the block of loopback ports at {RELEASES} is in use"))
+        Self::take_again(RELEASES)
+    }
+
+    /// Reserves the block of a stored cluster.
+    ///
+    /// # Errors
+    /// Fails if the block is in use.
+    pub fn take_again(base: u16) -> anyhow::Result<Self> {
+        Self::take_at(base)?.with_context(|| format!("the block of loopback ports at {base} is in use"))
     }
 
     fn take_at(base: u16) -> anyhow::Result<Option<Self>> {

@@ -25,6 +25,14 @@ impl Scratch {
             std::process::id(),
             rand::random::<u32>()
         ));
+        Self::at(path)
+    }
+
+    /// Uses the folder `path`, and creates it if necessary.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    pub fn at(path: PathBuf) -> anyhow::Result<Self> {
         crate::files::private_folder(&path)?;
         Ok(Self { path, passed: false })
     }

@@ -88,6 +88,20 @@ impl TestCluster {
         Self::open_or_create(plan, scratch, ports)
     }
 
+    /// Opens the cluster in `folder`, or creates one there with a node in each region. Does not start it.
+    ///
+    /// # Errors
+    /// Fails if the cluster's ports are in use, or if files cannot be read or written.
+    pub fn in_folder(folder: &Path, regions: &[&str]) -> anyhow::Result<Self> {
+        let ports = if Cluster::is_in(folder) {
+            PortBlock::take_again(Cluster::open(folder, binaries()?)?.plan().port_base)?
+        } else {
+            PortBlock::take()?
+        };
+        let plan = Plan::new("test", regions, 1, ports.base());
+        Self::open_or_create(plan, Scratch::at(folder.to_owned())?, ports)
+    }
+
     fn open_or_create(plan: Plan, scratch: Scratch, ports: PortBlock) -> anyhow::Result<Self> {
         let cluster = Cluster::open_or_create(scratch.path(), binaries()?, plan)?;
         Ok(Self {

@@ -20,6 +20,7 @@ pub mod http;
 pub mod in_process;
 pub mod isolation;
 pub mod kmip;
+pub mod lifecycle;
 pub mod operations;
 pub mod partitions;
 pub mod profile;

@@ -103,6 +103,21 @@ pub fn thread_seconds(pid: u32) -> anyhow::Result<Vec<(String, f64)>> {
     Ok(threads.filter_map(|thread| read(&thread.path())).collect())
 }
 
+/// Returns the bytes that a process has caused to be written to disks.
+///
+/// # Errors
+/// Fails if the process does not exist. A node forbids tracing, so only root can read this.
+pub fn written_bytes(pid: u32) -> anyhow::Result<u64> {
+    let path = format!("/proc/{pid}/io");
+    let counters = read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
+    let written = counters
+        .lines()
+        .find_map(|line| line.strip_prefix("write_bytes: "));
+    Ok(written
+        .with_context(|| format!("{path} has no write_bytes"))?
+        .parse()?)
+}
+
 /// Waits until the processes have been idle for the length of `window`.
 ///
 /// # Errors

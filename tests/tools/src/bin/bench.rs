@@ -17,8 +17,8 @@ use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
     against, audit, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip,
-    partitions, profile, protection, readiness, recovery, rotation, runs, sizing, steady, tenants, threads,
-    timing, vault,
+    lifecycle, partitions, profile, protection, readiness, recovery, rotation, runs, sizing, steady, tenants,
+    threads, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -114,6 +114,8 @@ enum Part {
         #[arg(long, value_name = "KMSD")]
         against: Option<PathBuf>,
     },
+    /// Time the creation, restart, new node, backup, rehearsal, failover and failback of `--keys` protected keys.
+    Lifecycle(lifecycle::Options),
     /// Measure the cost of the audit record for Encrypt.
     Audit,
     /// Measure the cost and the lag of continuous backup, and a replay of ten log entries for each of `--keys`.
@@ -216,6 +218,8 @@ impl Arguments {
             self.runs == 1 || !has_no_report,
             "--runs cannot be used with chart, profile or timing"
         );
+        let has_store = matches!(&self.part, Some(Part::Lifecycle(options)) if options.store.is_some());
+        anyhow::ensure!(self.runs == 1 || !has_store, "--runs cannot be used with --store");
         Ok(settings)
     }
 }
@@ -329,6 +333,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         Some(Part::Tenants { against }) => {
             Some(Box::pin(tenants::cost::measure(against.as_deref(), settings)).await?)
         }
+        Some(Part::Lifecycle(options)) => Some(Box::pin(lifecycle::measure(options, settings)).await?),
         Some(Part::Recovery) => Some(Box::pin(recovery::measure(settings)).await?),
         Some(Part::Sizing) => Some(Box::pin(sizing::measure(settings)).await?),
         Some(Part::Partitions(options)) => {
