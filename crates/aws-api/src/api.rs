@@ -29,7 +29,7 @@ use http_body_util::Full;
 use kms_authz::{Action, Context};
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_iam::web_identity::WebIdentities;
-use kms_service::call::{CALL_DURATION_MAX, random_label};
+use kms_service::call::CALL_DURATION_MAX;
 use kms_service::stand_in::Routing;
 use kms_service::{Call, CallAction, RequestId, Service, TimedView};
 use kms_transport::http::{BodyError, BodyLimits, HandledRequest, ReadBody, RequestBody, RequestHandler};
@@ -451,7 +451,7 @@ fn request_id_of(headers: &HeaderMap) -> String {
         .get(&request::INVOCATION_ID)
         .and_then(|id| id.to_str().ok());
     let given = given.filter(|id| uuid::Uuid::parse_str(id).is_ok());
-    given.map_or_else(|| random_label().into(), str::to_owned)
+    given.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
 }
 
 /// Validates the request line and parses the authentication headers, without reading the body or the state.

@@ -259,12 +259,6 @@ pub fn request_id<Q>(headers: &HeaderMap, request: &mut Result<Q, OperationError
     })
 }
 
-/// Generates a random UUID that labels a response or an audit record. It needs no system call, so the clones of a
-/// virtual machine can repeat it. Never use it for a secret, a key id or a [`RequestId`].
-pub fn random_label() -> uuid::Uuid {
-    uuid::Builder::from_random_bytes(rand::random()).into_uuid()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,7 +12,7 @@ use super::size::{AUTHORIZED_BYTES_MAX, UNAUTHORIZED_BYTES_MAX, clip};
 use super::{Audit, decisions};
 use crate::CallAction;
 use crate::batch::{ItemGroup, TimeSlice};
-use crate::call::{Call, RequestId, random_label};
+use crate::call::{Call, RequestId};
 use kms_authz::{Action, Caller, Resource, Ruling};
 use kms_domain::State;
 use kms_domain::model::key::KeyName;
@@ -26,7 +26,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
-use uuid::Builder;
+use uuid::{Builder, Uuid};
 
 /// The `eventSource` of calls to KMS.
 pub(super) const KMS_SOURCE: &str = "kms.amazonaws.com";
@@ -393,7 +393,7 @@ impl<A: CallAction> Drop for Recording<'_, A> {
 
 fn outcome_entry(mut event: Event<'_>, record: Record) -> Entry {
     if event.is_cross_account() {
-        event.shared_event_id = Some(random_label().to_string().into());
+        event.shared_event_id = Some(Uuid::new_v4().to_string().into());
     }
     Entry::new(&event, record)
 }
@@ -502,7 +502,7 @@ fn resource_of<'a>(
 
 /// Generates a version 7 UUID. It starts with the timestamp, which lets a search find the event from its id.
 pub(super) fn event_id(ms: u64) -> String {
-    let [_, _, _, _, _, _, random @ ..] = random_label().into_bytes();
+    let [_, _, _, _, _, _, random @ ..] = Uuid::new_v4().into_bytes();
     Builder::from_unix_timestamp_millis(ms, &random)
         .into_uuid()
         .into()
