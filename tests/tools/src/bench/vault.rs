@@ -135,7 +135,7 @@ struct Comparison<'a> {
     clients: Clients,
 }
 
-/// What the callers send to the two services.
+/// The requests for the two services.
 enum Clients {
     /// One caller's requests for one key.
     Single { concord: Service, transit: Service },
