@@ -249,6 +249,27 @@ impl Reseal for PeerEncryption {
         NoCrypto.open_and_wrap(region, peer, binding, sealed)
     }
 
+    fn seal_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        material: &Material,
+    ) -> Result<Arc<[u8]>, ResealError> {
+        self.seal(region, peer, binding, material)
+    }
+
+    fn open_and_wrap_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        sealed: &Arc<[u8]>,
+        _: &WrappedMaterial,
+    ) -> Result<WrappedMaterial, ResealError> {
+        self.open_and_wrap(region, peer, binding, sealed)
+    }
+
     fn seal_secret(
         &self,
         region: &Region,

@@ -32,3 +32,24 @@ resource "aws_kms_grant" "app" {
   grantee_principal = "arn:aws:iam::111122223333:user/grantee"
   operations        = ["Encrypt", "Decrypt"]
 }
+
+resource "aws_kms_alias" "imported" {
+  for_each      = aws_kms_external_key.app
+  name          = "alias/imported-${each.key}"
+  target_key_id = each.value.id
+}
+
+resource "aws_kms_grant" "imported" {
+  for_each          = aws_kms_external_key.app
+  key_id            = each.value.id
+  grantee_principal = "arn:aws:iam::111122223333:user/grantee"
+  operations        = ["Encrypt", "Decrypt"]
+}
+
+# Only the successor creates this key.
+resource "aws_kms_external_key" "app" {
+  for_each            = setintersection(var.names, ["added"])
+  description         = each.key
+  key_material_base64 = "Wblj06fduthWggmsT0cLVoIMOkeLbc2kVfMud77i/JY="
+  enabled             = true
+}

@@ -257,3 +257,6 @@ pub const MIGRATION_CHECKS_LEVEL: u32 = 14;
 /// A successor creates, names and deletes the protected keys of a lost region, and a re-created site is fenced until it
 /// has them.
 pub const MANAGEMENT_LEVEL: u32 = 14;
+
+/// An imported key can be protected. Its copies share its imports and deletions, and a successor accepts its material.
+pub const PROTECTED_IMPORTS_LEVEL: u32 = 14;

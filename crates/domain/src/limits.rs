@@ -133,6 +133,10 @@ pub const IMPORT_TOKENS_PER_KEY_MAX: usize = 16;
 /// pending rotation.
 pub const IMPORTED_MATERIALS_PER_KEY_MAX: usize = ON_DEMAND_ROTATIONS_MAX as usize + 2;
 
+/// Maximum terms of a protected key's imported materials. Each material has one for each site that has imported or
+/// deleted it.
+pub const IMPORT_TERMS_PER_KEY_MAX: usize = 512;
+
 /// Maximum number of expired imported materials that one Pulse deletes. The rest wait for the next Pulse.
 pub const EXPIRIES_PER_PULSE_MAX: usize = 100;
 

@@ -3,9 +3,10 @@
 use kms_domain::feature_level::{
     ABANDONMENT_LEVEL, ADOPTION_LEVEL, BREAK_GLASS_LEVEL, CONTINUOUS_BACKUP_LEVEL, IAM_LEVEL,
     KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL, KMIP_QUORUM_LEVEL, LOSS_LEVEL, LOST_COPIES_LEVEL,
-    MIGRATION_CHECKS_LEVEL, PEER_ALIASES_LEVEL, PROTECTION_LEVEL, PUBLISHED_ENDPOINTS_LEVEL,
-    READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL, SHARED_GRANTS_LEVEL,
-    SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL, WITNESS_LEVEL,
+    MIGRATION_CHECKS_LEVEL, PEER_ALIASES_LEVEL, PROTECTED_IMPORTS_LEVEL, PROTECTION_LEVEL,
+    PUBLISHED_ENDPOINTS_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL, REVOCATION_LISTS_LEVEL,
+    SHARED_GRANTS_LEVEL, SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL, TOMBSTONE_HISTORY_LEVEL,
+    WITNESS_LEVEL,
 };
 use kms_domain::model::adoption::Adoption;
 use kms_domain::model::command;
@@ -96,6 +97,20 @@ fn has_failover_fields<M>(body: &ShipmentBody<M>) -> bool {
     }
 }
 
+/// Whether a shipment has the terms or the bytes of a protected key's imported material.
+fn has_shared_imports<M>(body: &ShipmentBody<M>) -> bool {
+    match body {
+        ShipmentBody::MaterialsImported { terms, .. } => !terms.is_empty(),
+        ShipmentBody::Record {
+            record, materials, ..
+        } => {
+            record.import.iter().any(|import| !import.terms.is_empty())
+                || materials.iter().any(|material| material.imported.is_some())
+        }
+        _ => false,
+    }
+}
+
 /// The feature level that a shipment needs for the optional fields that it sets, or 0 if it sets none.
 fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
     match body {
@@ -119,6 +134,7 @@ fn level_of_row(row: &Row) -> u32 {
         Row::IamResource(row) if row.history.is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::Key(key) if key.reported_kmip_state().is_some() => KEPT_REVOCATIONS_LEVEL,
         Row::Region(row) if row.dismissed_by.is_some() => KEPT_REVOCATIONS_LEVEL,
+        Row::Key(key) if !key.import_terms().is_empty() => PROTECTED_IMPORTS_LEVEL,
         Row::LostRevocation(_) => KEPT_REVOCATIONS_LEVEL,
         Row::EndedGrants(_) | Row::PausedGrants(_) => SHARED_GRANTS_LEVEL,
         Row::Key(key) if key.link().is_some_and(|link| link.last_grant.is_some()) => SHARED_GRANTS_LEVEL,
@@ -220,6 +236,7 @@ pub fn feature_level_of(proposal: &Proposal) -> u32 {
         |resolutions: &[Resolution]| resolutions.iter().any(|r| r.motion.reforms_council());
     let content = match command {
         _ if has_history(command) => KEPT_REVOCATIONS_LEVEL,
+        Command::AcceptShipment(shipment) if has_shared_imports(&shipment.body) => PROTECTED_IMPORTS_LEVEL,
         Command::RewrapSecrets(rewrap) => rewrap
             .rows
             .iter()

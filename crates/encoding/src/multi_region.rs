@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kms_domain::model::key::WrappedMaterial;
+use kms_domain::model::key::{ImportTerm, WrappedMaterial};
 use kms_domain::model::multi_region::{
     AcceptOutcome, HandoverProof, KnownMaterial, Link, Linked, MaterialInRecord, Possession, Receipt,
     ReplicaCreation, SharedDisable, SharedImport, SharedRecord, Shipment, ShipmentBody,
@@ -11,7 +11,7 @@ use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, Rotatio
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
 use kms_proto::internal::state::v1 as pb;
 use pb::accept_outcome::Outcome;
-use pb::material_in_record::Material;
+use pb::material_in_record::{Imported, Material};
 use pb::shipment::Body;
 
 use super::DecodeError;
@@ -32,7 +32,8 @@ messages! {
     RolledBackChanges => AsideRow {
         key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings, has_late_grants,
     };
-    SharedImport => SharedImport { pending, materials };
+    SharedImport => SharedImport { pending, materials, terms };
+    ImportTerm => ImportTerm { material_id, author, number, until, is_superseded };
     ReplicaCreation => ReplicaCreation { principal, description, policy, tags, disabled };
     HandoverProof => HandoverProof { from, to, signature };
     Claim => Claim { resolution, incarnation, stamp, materials, proofs, takes_role, replicas, possession, unconfirmed };
@@ -105,10 +106,12 @@ impl<M: CarriedMaterial> Wire for Shipment<M> {
                 incarnation,
                 revision,
                 materials,
+                terms,
             } => Body::MaterialsImported(pb::MaterialsImported {
                 incarnation: incarnation.to_field(),
                 revision: *revision,
                 materials: materials.to_field(),
+                terms: terms.to_field(),
             }),
             ShipmentBody::Claim(claim) => Body::Claim(claim.to_message()),
             ShipmentBody::Abandoned(notice) => Body::Abandoned(notice.to_message()),
@@ -142,6 +145,7 @@ impl<M: CarriedMaterial> Wire for Shipment<M> {
                 incarnation: Field::from_field(imported.incarnation, "incarnation")?,
                 revision: imported.revision,
                 materials: Field::from_field(imported.materials, "imported material")?,
+                terms: Field::from_field(imported.terms, "term of an import")?,
             },
             Body::Claim(claim) => ShipmentBody::Claim(Box::new(Wire::from_message(claim, name)?)),
             Body::Abandoned(notice) => ShipmentBody::Abandoned(Box::new(Wire::from_message(notice, name)?)),
@@ -167,16 +171,26 @@ impl<M: CarriedMaterial> Wire for MaterialInRecord<M> {
             rotation_date: self.rotation_date.to_field(),
             rotation_kind: self.rotation_kind.to_field(),
             material: Some(self.material.to_carried()),
+            imported: self.imported.as_ref().map(|bytes| match bytes.to_carried() {
+                Material::Wrapped(wrapped) => Imported::WrappedImport(wrapped),
+                Material::Sealed(sealed) => Imported::SealedImport(sealed),
+            }),
         }
     }
 
     fn from_message(message: pb::MaterialInRecord, name: &'static str) -> Result<Self, DecodeError> {
         let material = message.material.ok_or(DecodeError::Missing("material"))?;
+        let imported = message.imported.map(|bytes| match bytes {
+            Imported::WrappedImport(wrapped) => Material::Wrapped(wrapped),
+            Imported::SealedImport(sealed) => Material::Sealed(sealed),
+        });
+
         Ok(Self {
             material_id: Field::from_field(message.material_id, name)?,
             rotation_date: message.rotation_date.map(Timestamp),
             rotation_kind: Field::from_field(message.rotation_kind, name)?,
             material: M::from_carried(material)?,
+            imported: imported.map(M::from_carried).transpose()?,
         })
     }
 }

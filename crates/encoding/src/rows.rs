@@ -74,7 +74,7 @@ messages! {
     };
     Loss => LossRow { region, resolutions } renamed { is_lost => away, was_restored => renewed };
     Handover => Handover { target, epoch, since };
-    Import => Import { pending, absent };
+    Import => Import { pending, absent, terms };
     Material => MaterialRow {
         key, material_id, sequence, wrapped, revision, rotation_date, rotation_kind, held_by, imported,
     } read by wrapped_or_imported;

@@ -1,7 +1,7 @@
 //! Encrypts key material for other regions, and decrypts theirs, with HPKE. See docs/reference/formats.md.
 //!
 //! This is the only module of the crate that handles plaintext key material, and only inside `kms-crypto`'s
-//! types. For imported material it handles only the commitment.
+//! types. For imported material it handles only the commitment, except from a successor to the key's owner.
 
 use std::sync::Arc;
 
@@ -120,13 +120,10 @@ impl<'a> HpkeReseal<'a> {
         }
         HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public).map_err(from_crypto)
     }
-}
 
-impl Reseal for HpkeReseal<'_> {
-    type Sealed = Arc<[u8]>;
-
-    fn seal(
+    fn seal_as(
         &self,
+        kind: Kind,
         region: &Region,
         peer: &PeerRegion,
         binding: &MaterialBinding,
@@ -138,7 +135,7 @@ impl Reseal for HpkeReseal<'_> {
         let place = shipment_place(region, &source, &destination, binding);
         let recipient = self.recipient(peer)?;
         let rng = &mut UnwrapErr(SysRng);
-        let sealed = match kind_of(binding) {
+        let sealed = match kind {
             Kind::Commitment => {
                 let opened = self.unwrap_commitment(region, binding, material)?;
                 encrypt_commitment(&opened, &place, &recipient, &signing_key, rng)
@@ -151,12 +148,15 @@ impl Reseal for HpkeReseal<'_> {
         sealed.map(Arc::from).map_err(from_crypto)
     }
 
-    fn open_and_wrap(
+    /// Decrypts a material or a commitment, and wraps it. A material must match the `expected` commitment, if any.
+    fn open_as(
         &self,
+        kind: Kind,
         region: &Region,
         peer: &PeerRegion,
         binding: &MaterialBinding,
-        sealed: &Arc<[u8]>,
+        sealed: &[u8],
+        expected: Option<&MaterialCommitment>,
     ) -> Result<WrappedMaterial, ResealError> {
         let recipient = self.own_key_pair(region, sealed)?;
         let source = incarnation_of_peer(peer);
@@ -166,16 +166,69 @@ impl Reseal for HpkeReseal<'_> {
         let wrapping_key = self.wrapping_key(region, region.wrapping_key)?;
         let own_place = material_place(region, binding);
         let rng = &mut UnwrapErr(SysRng);
-        let wrapped = match kind_of(binding) {
+        let wrapped = match kind {
             Kind::Commitment => decrypt_commitment(sealed, &place, &recipient, &signer)
                 .and_then(|opened| wrapping_key.wrap_commitment(&own_place, &opened, rng)),
-            Kind::Material => decrypt_material(sealed, &place, &recipient, &signer)
-                .and_then(|opened| wrapping_key.wrap_material(&own_place, &opened, rng)),
+            Kind::Material => decrypt_material(sealed, &place, &recipient, &signer).and_then(|opened| {
+                if expected.is_some_and(|known| !opened.commitment(&place.name).ct_eq(known)) {
+                    return Err(CryptoError::PeerCommitment);
+                }
+                wrapping_key.wrap_material(&own_place, &opened, rng)
+            }),
         };
         Ok(WrappedMaterial {
             wrapping_key: wrapping_key.id(),
             bytes: wrapped.map_err(from_crypto)?.into(),
         })
+    }
+}
+
+impl Reseal for HpkeReseal<'_> {
+    type Sealed = Arc<[u8]>;
+
+    fn seal(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        material: &Material,
+    ) -> Result<Arc<[u8]>, ResealError> {
+        self.seal_as(kind_of(binding), region, peer, binding, material)
+    }
+
+    fn open_and_wrap(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        sealed: &Arc<[u8]>,
+    ) -> Result<WrappedMaterial, ResealError> {
+        self.open_as(kind_of(binding), region, peer, binding, sealed, None)
+    }
+
+    fn seal_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        material: &Material,
+    ) -> Result<Arc<[u8]>, ResealError> {
+        self.seal_as(Kind::Material, region, peer, binding, material)
+    }
+
+    fn open_and_wrap_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        sealed: &Arc<[u8]>,
+        commitment: &WrappedMaterial,
+    ) -> Result<WrappedMaterial, ResealError> {
+        let expected = self
+            .wrapping_key(region, commitment.wrapping_key)?
+            .unwrap_commitment(&material_place(region, binding), &commitment.bytes)
+            .map_err(from_crypto)?;
+        self.open_as(Kind::Material, region, peer, binding, sealed, Some(&expected))
     }
 
     fn seal_secret(
@@ -271,10 +324,11 @@ impl Reseal for HpkeReseal<'_> {
 }
 
 /// What is shipped for a key material.
+#[derive(Clone, Copy)]
 enum Kind {
     /// The secret itself.
     Material,
-    /// Only a commitment to the secret, because imported material never leaves its region.
+    /// Only a commitment to the secret, because imported material is not replicated.
     Commitment,
 }
 

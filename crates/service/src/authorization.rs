@@ -4,7 +4,9 @@
 use crate::CallAction;
 use crate::call::Call;
 use crate::change::AuthorizedChange;
-use crate::stand_in::{check_has_grants, check_manageable, check_manager, check_shared, local_reference};
+use crate::stand_in::{
+    check_has_grants, check_has_material, check_manageable, check_manager, check_shared, local_reference,
+};
 use crate::validation::{KeyForms, key_reference};
 use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request, Resource};
 use kms_domain::key_states::check_state;
@@ -482,6 +484,7 @@ impl<'a> Authorizer<'a> {
             check_shared(self.state, &resolved, addressed)?;
             check_manageable(&resolved, self.call.action)?;
             check_has_grants(self.state, addressed, self.call.action)?;
+            check_has_material(self.state, &resolved, addressed, self.call.action)?;
             addressed_arn = Some(Box::new(KeyArn {
                 region: addressed.clone(),
                 ..resolved.arn

@@ -58,7 +58,10 @@ impl Refusal {
             }
             (RefusalCause::MissingMaterial, None) => {
                 let is_recent = now.since_ms(self.at) < MISSING_MATERIAL_REPORTED_MS;
-                is_recent && (key.awaits_import() || has_expired(&view.state, key, now))
+                // A partner needs the material of a protected key only while its owner is lost.
+                let is_needed = !view.state.is_partner_copy(key)
+                    || key.owner().is_some_and(|owner| view.state.is_lost(owner));
+                is_recent && is_needed && (key.awaits_import() || has_expired(&view.state, key, now))
             }
             _ => false,
         }

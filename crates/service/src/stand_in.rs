@@ -11,6 +11,7 @@ use crate::audit::HeldRecords;
 use crate::{Call, Service};
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::feature_level::{MANAGEMENT_LEVEL, SHARED_GRANTS_LEVEL};
+use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::Key;
 use kms_domain::state::LossStatus;
 use kms_domain::vocabulary::{KeyReference, RegionName};
@@ -97,12 +98,46 @@ pub(crate) fn check_manageable(resolved: &Resolved, operation: Operation) -> Res
     Err(KmsError::NotFound(format!("{} is not linked.", resolved.arn)))
 }
 
+/// Checks that this copy of a protected key has its imported material, if the operation uses or describes the key. The
+/// owner's copy may have it, so the state here says nothing about the key until the owner is lost.
+pub(crate) fn check_has_material(
+    state: &State,
+    resolved: &Resolved,
+    addressed: &RegionName,
+    operation: Operation,
+) -> Result<(), KmsError> {
+    let key = &resolved.key;
+    let lacks_material = key.is_protected_import() && key.awaits_import() && key.deletion.is_none();
+    if !lacks_material || !stand_in_serves(operation) || manages_alone(state, addressed) {
+        return Ok(());
+    }
+
+    // The owner may not know of a disable yet, so the call must not go there.
+    if !key.enabled {
+        return Err(KmsError::Disabled(resolved.arn.clone()));
+    }
+    Err(KmsError::InvalidState(
+        resolved.arn.clone(),
+        StateProblem::PendingImport,
+    ))
+}
+
+/// Whether this site is the successor of `addressed`, whose own site has not returned.
+fn manages_alone(state: &State, addressed: &RegionName) -> bool {
+    state.is_lost(addressed) && state.is_successor_of(addressed)
+}
+
 /// Whether another copy of the key can run an operation that manages it. The copies of a protected key share everything.
 fn is_shared(key: &Key, operation: Operation) -> bool {
     let is_regional = is_about_grants(operation)
         || matches!(
             operation,
-            Operation::UpdateKeyDescription | Operation::ScheduleKeyDeletion | Operation::CancelKeyDeletion
+            Operation::UpdateKeyDescription
+                | Operation::ScheduleKeyDeletion
+                | Operation::CancelKeyDeletion
+                | Operation::GetParametersForImport
+                | Operation::ImportKeyMaterial
+                | Operation::DeleteImportedKeyMaterial
         );
     key.owner().is_some() || (key.link_in_force().is_some() && !is_regional)
 }
@@ -260,6 +295,19 @@ impl Service {
         };
         if !depends_on_region(&error) || has_replaced(&self.node.view().state, addressed) {
             return error;
+        }
+
+        if let OperationError::Kms(KmsError::InvalidState(arn, StateProblem::PendingImport)) = &error
+            && !arn.key_id.is_multi_region()
+        {
+            if manages_alone(&self.node.view().state, addressed) {
+                return error;
+            }
+            return not_served(format!(
+                "{} is standing in for {addressed}, and does not have the imported key material of key {}. Try again \
+                 when {addressed} is available, or import the material again after a failover.",
+                self.region, arn.key_id
+            ));
         }
 
         let text = format!(

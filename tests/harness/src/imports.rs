@@ -8,7 +8,10 @@ use crate::interop::Peer;
 use crate::ledger::within;
 use anyhow::Context;
 use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncryptingKey};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kms_proto::kms::v1::*;
+use serde_json::{Value, json};
 use tonic::Status;
 
 pub const WRAPPING_ALGORITHMS: [&str; 4] = [
@@ -185,8 +188,39 @@ pub async fn import_request_for(
     material: &[u8],
 ) -> anyhow::Result<ImportKeyMaterialRequest> {
     let parameters = get_parameters(kms, key_id, "RSAES_OAEP_SHA_256", USUAL_WRAPPING_KEY).await?;
-    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&parameters.public_key)?)?;
+    Ok(parameters.request_of(wrap_directly(&parameters.public_key, material)?))
+}
+
+/// Imports symmetric material without expiry through the AWS API. `call` sends an operation and its request.
+///
+/// # Errors
+/// If a call fails, or the material cannot be wrapped.
+pub async fn import_over_http(
+    call: impl AsyncFn(&str, Value) -> anyhow::Result<Value>,
+    key_id: &str,
+    material: &[u8],
+) -> anyhow::Result<Value> {
+    let request = json!({
+        "KeyId": key_id,
+        "WrappingAlgorithm": "RSAES_OAEP_SHA_256",
+        "WrappingKeySpec": USUAL_WRAPPING_KEY,
+    });
+    let parameters = call("GetParametersForImport", request).await?;
+    let public_key = STANDARD.decode(parameters["PublicKey"].as_str().context("no public key")?)?;
+
+    let request = json!({
+        "KeyId": key_id,
+        "ImportToken": parameters["ImportToken"],
+        "EncryptedKeyMaterial": STANDARD.encode(wrap_directly(&public_key, material)?),
+        "ExpirationModel": NEVER_EXPIRES,
+    });
+    call("ImportKeyMaterial", request).await
+}
+
+/// Wraps material with RSAES_OAEP_SHA_256.
+fn wrap_directly(public_key: &[u8], material: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(public_key)?)?;
     let mut wrapped = vec![0; public.ciphertext_size()];
     public.encrypt(&OAEP_SHA256_MGF1SHA256, material, &mut wrapped, None)?;
-    Ok(parameters.request_of(wrapped))
+    Ok(wrapped)
 }

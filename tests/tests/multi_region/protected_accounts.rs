@@ -4,6 +4,7 @@ mod approvals;
 mod dismissal;
 mod disputes;
 mod grants;
+mod imports;
 mod successor;
 
 use anyhow::{Context, ensure};

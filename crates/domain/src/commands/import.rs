@@ -5,9 +5,11 @@
 //! same bytes can then be imported again. The key is PendingImport while it lacks the bytes of any material
 //! other than the pending one.
 //!
-//! The bytes are never replicated: the owner imports them in each region. The primary's record lists the
-//! materials and carries commitments to them. Each replica reports to the primary which materials it has
-//! imported, because a rotation requires the new material in every region.
+//! The bytes of a multi-Region key are never replicated: the owner imports them in each region. The primary's
+//! record lists the materials and carries commitments to them. Each replica reports to the primary which
+//! materials it has imported, because a rotation requires the new material in every region.
+//!
+//! Protected keys have further rules, in [`crate::multi_region::keys::imports`].
 
 pub(super) mod delete_imported_key_material;
 pub(crate) mod deletion;

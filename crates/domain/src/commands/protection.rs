@@ -3,6 +3,7 @@
 use super::Outcome;
 use super::keys::create_key;
 use super::kmip::add_replica;
+use crate::feature_level::PROTECTED_IMPORTS_LEVEL;
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::history::{Dispute, DisputeKind, Edit};
 use crate::model::key::Key;
@@ -17,6 +18,7 @@ use crate::multi_region::keys::replica_set::abandon_replica;
 use crate::multi_region::keys::replica_set::incarnation_at;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::region::current_region;
+use crate::state::LossStatus;
 use crate::vocabulary::RegionName;
 use crate::{Changes, Command, KmsError, Proposal, Reply, Row, State};
 use std::sync::Arc;
@@ -47,10 +49,18 @@ pub(crate) fn create_key_for(state: &State, proposal: &Proposal, command: &Creat
 
     let (reply, mut changes) = create_key::handle(state, proposal, create)?;
     for created in changes.keys_mut() {
-        if !created.is_convertible() {
+        if created.multi_region.is_some() {
             return Err(KmsError::Validation(
-                "only an ordinary key with generated material can be protected".into(),
+                "a multi-Region key cannot be protected".into(),
             ));
+        }
+        let can_return =
+            state.can_receive(owner, created) || state.loss_status(owner) == LossStatus::Dismissed;
+        if !can_return {
+            return Err(KmsError::UnsupportedOperation(format!(
+                "{owner} could not receive a key with Origin EXTERNAL, because it was below feature level \
+                 {PROTECTED_IMPORTS_LEVEL} when it last responded. Create the key once {owner} is upgraded or dismissed."
+            )));
         }
 
         let mut key = convert(state, region, created);
@@ -79,7 +89,7 @@ pub(crate) fn protect_keys(state: &State, command: &ProtectKeys) -> Outcome {
     for held in keys.filter(|key| state.needs_protection_step(key)) {
         if may_have_copies(state, held) {
             convert_as_restored(state, region, held, &mut changes);
-        } else if held.is_convertible() {
+        } else if state.is_convertible(held) {
             changes.put(Row::Key(Arc::new(convert(state, region, held))));
         } else if let Some(unwanted) = unwanted_copy(state, held) {
             abandon_replica(state, &mut changes, region, held, unwanted, state.log_time());
@@ -127,9 +137,7 @@ fn with_visible_aliases(state: &State, region: &Region, held: &Key) -> Key {
 /// Runs after every command. Protects a new key, requests the copies that a changed key lacks, and follows its owner's
 /// dismissal.
 pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, changes: &mut Changes) {
-    let is_new = |key: &Key| {
-        key.is_convertible() && state.is_protected(key.name.account) && state.key(&key.name).is_none()
-    };
+    let is_new = |key: &Key| state.awaits_conversion(key) && state.key(&key.name).is_none();
     let keys: Vec<Key> = changes
         .keys_mut()
         .filter(|key| {
@@ -138,7 +146,7 @@ pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, c
         .map(|key| Key::clone(key))
         .collect();
     for mut key in keys {
-        if key.is_convertible()
+        if state.is_convertible(&key)
             && let Some(region) = state.region()
         {
             key = convert(state, region, &key);
@@ -173,7 +181,7 @@ impl State {
     /// Whether [`Command::ProtectKeys`] would change the key.
     pub fn needs_protection_step(&self, key: &Key) -> bool {
         let is_due = match key.link().filter(|link| link.owner.is_some()) {
-            None => key.is_convertible() && self.is_protected(key.name.account),
+            None => self.awaits_conversion(key),
             Some(link) => {
                 // After a restore, an alias in the partner's record can name another key here.
                 !link.aliases.iter().eq(self.visible_aliases(key))

@@ -26,7 +26,15 @@ pub fn check_state(state: &State, key: &Key, operation: Operation, arn: &KeyArn)
     if key.store.is_some() && is_refused_in_key_stores(operation) {
         return Err(wrong_origin(key, arn));
     }
-    match verdict(operation, state.key_state(key)) {
+
+    // A partner's copy lacks the imported material that the owner's copy may be using.
+    let key_state = state.key_state(key);
+    let sets_enabled = matches!(operation, Operation::DisableKey | Operation::EnableKey);
+    if sets_enabled && key_state == KeyState::PendingImport && state.is_partner_copy(key) {
+        return Ok(());
+    }
+
+    match verdict(operation, key_state) {
         None | Some(Verdict::Ok) => Ok(()),
         Some(Verdict::No(refusal)) => Err(refuse(refusal, key, arn)),
         Some(Verdict::If(ability)) => check_ability(ability, key, operation, arn),

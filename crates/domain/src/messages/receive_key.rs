@@ -2,7 +2,9 @@
 //! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
-use crate::feature_level::{ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL};
+use crate::feature_level::{
+    ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL, PROTECTED_IMPORTS_LEVEL,
+};
 use crate::model::history::Version;
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
@@ -50,11 +52,20 @@ pub fn receive<R: Reseal>(
             incarnation,
             revision,
             materials,
-        } => ShipmentBody::MaterialsImported {
-            incarnation: *incarnation,
-            revision: *revision,
-            materials: materials.clone(),
-        },
+            terms,
+        } => {
+            if !terms.is_empty() && !state.has_level(PROTECTED_IMPORTS_LEVEL) {
+                return Err(refused(format!(
+                    "a protected key with imported material needs feature level {PROTECTED_IMPORTS_LEVEL} here"
+                )));
+            }
+            ShipmentBody::MaterialsImported {
+                incarnation: *incarnation,
+                revision: *revision,
+                materials: materials.clone(),
+                terms: terms.clone(),
+            }
+        }
         ShipmentBody::Abandoned(notice) => {
             if !state.has_level(ABANDONMENT_LEVEL) {
                 return Err(refused(format!(
@@ -261,9 +272,13 @@ fn rewrap_materials<R: Reseal>(
     materials: &[MaterialInRecord<R::Sealed>],
     reseal: &R,
 ) -> Result<Vec<MaterialInRecord<WrappedMaterial>>, AcceptOutcome> {
+    // Imported bytes are opened even if they are here, because they may expire before the shipment is applied.
+    let takes_bytes = record.import.is_some() && record.owner() == Some(&region.name);
+    let brings_bytes = |encrypted: &MaterialInRecord<R::Sealed>| takes_bytes && encrypted.imported.is_some();
+
     materials
         .iter()
-        .filter(|encrypted| state.material(key, &encrypted.material_id).is_none())
+        .filter(|encrypted| brings_bytes(encrypted) || state.material(key, &encrypted.material_id).is_none())
         .map(|encrypted| {
             let binding = MaterialBinding {
                 key: *key,
@@ -276,11 +291,26 @@ fn rewrap_materials<R: Reseal>(
             let material = reseal
                 .open_and_wrap(region, peer, &binding, &encrypted.material)
                 .map_err(|error| refused(error.0))?;
+
+            let stored = state.material(key, &encrypted.material_id);
+            let commitment = stored
+                .and_then(|row| row.imported.as_ref())
+                .map_or(&material, |imported| &imported.commitment);
+            let imported = match &encrypted.imported {
+                Some(bytes) if takes_bytes => Some(
+                    reseal
+                        .open_and_wrap_imported(region, peer, &binding, bytes, commitment)
+                        .map_err(|error| refused(error.0))?,
+                ),
+                _ => None,
+            };
+
             Ok(MaterialInRecord {
                 material_id: encrypted.material_id,
                 rotation_date: encrypted.rotation_date,
                 rotation_kind: encrypted.rotation_kind,
                 material,
+                imported,
             })
         })
         .collect()

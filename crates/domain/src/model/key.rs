@@ -4,7 +4,7 @@ mod material;
 mod name;
 mod rotation;
 
-pub use material::{Import, Imported, Material, WrappedMaterial};
+pub use material::{Import, ImportTerm, Imported, Material, WrappedMaterial};
 pub use name::KeyName;
 pub use rotation::{PendingRotation, Rotation, RotationKind};
 
@@ -97,6 +97,11 @@ impl Key {
     /// The imported material that is pending rotation by RotateKeyOnDemand.
     pub fn imported_pending(&self) -> Option<MaterialId> {
         self.import.as_ref()?.pending
+    }
+
+    /// See [`Import::terms`].
+    pub fn import_terms(&self) -> &[ImportTerm] {
+        self.import.as_ref().map_or(&[], |import| &import.terms)
     }
 
     /// Whether this is a replica of a multi-Region key.

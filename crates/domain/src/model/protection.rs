@@ -39,7 +39,7 @@ pub struct ProtectKeys {
 pub struct CreateKeyFor {
     /// The region in the new key's ARN.
     pub owner: RegionName,
-    /// An ordinary key with generated material.
+    /// An ordinary key with generated or imported material.
     pub key: CreateKey,
 }
 
@@ -80,9 +80,9 @@ impl Key {
         self.link()?.owner.as_ref()
     }
 
-    /// Whether this is an ordinary key with generated material that has never been protected.
-    pub fn is_convertible(&self) -> bool {
-        self.multi_region.is_none() && self.origin == KeyOrigin::AwsKms
+    /// Whether this is a protected key with origin EXTERNAL.
+    pub fn is_protected_import(&self) -> bool {
+        self.origin == KeyOrigin::External && self.owner().is_some()
     }
 
     /// Whether the end of its waiting period deletes this copy. Of a protected key, only the owner's primary knows that

@@ -11,6 +11,7 @@ pub(crate) mod epoch_chain;
 pub(crate) mod examine;
 pub(crate) mod follow;
 pub(crate) mod handover;
+pub(crate) mod imports;
 pub(crate) mod incoming;
 pub(crate) mod kmip;
 pub(crate) mod kmip_search;

@@ -79,6 +79,26 @@ pub trait Reseal {
         encrypted: &Self::Sealed,
     ) -> Result<WrappedMaterial, ResealError>;
 
+    /// Like [`Self::seal`], for the bytes of an imported material.
+    fn seal_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        material: &Material,
+    ) -> Result<Self::Sealed, ResealError>;
+
+    /// Like [`Self::open_and_wrap`], for the bytes of an imported material. They must match `commitment`, which is
+    /// wrapped by this region.
+    fn open_and_wrap_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        encrypted: &Self::Sealed,
+        commitment: &WrappedMaterial,
+    ) -> Result<WrappedMaterial, ResealError>;
+
     /// Unwraps an access key's secret and encrypts it to `peer`'s HPKE key.
     fn seal_secret(
         &self,

@@ -1,6 +1,6 @@
 //! Reads and updates key material while a command collects its changes.
 
-use crate::model::key::{Import, Key, KeyName, Material};
+use crate::model::key::{Import, Imported, Key, KeyName, Material};
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::MaterialId;
 use crate::{Changes, Effect, State};
@@ -24,6 +24,33 @@ pub(crate) fn material_after(
 pub(crate) fn remove_material(changes: &mut Changes, material: &Material) {
     changes.remove(RowKey::Material(material.key, material.material_id));
     evict(changes, material);
+}
+
+/// Erases the bytes of an imported material of `key`, if they are here, and keeps its row.
+pub(crate) fn erase_bytes(changes: &mut Changes, key: &mut Key, material: &Material) {
+    if material.wrapped.is_none() {
+        return;
+    }
+
+    changes.put(Row::Material(Arc::new(Material {
+        wrapped: None,
+        revision: material.revision.saturating_add(1),
+        imported: material.imported.as_deref().map(|imported| {
+            Box::new(Imported {
+                expires: None,
+                ..imported.clone()
+            })
+        }),
+        ..material.clone()
+    })));
+    evict(changes, material);
+
+    // Only a key with an import status tracks absent materials, even if a damaged row claims to be imported.
+    if let Some(import) = &mut key.import
+        && import.pending != Some(material.material_id)
+    {
+        import.absent.insert(material.material_id);
+    }
 }
 
 pub(crate) fn evict(changes: &mut Changes, material: &Material) {

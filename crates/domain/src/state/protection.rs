@@ -3,6 +3,7 @@
 use super::indexes::decrement;
 use super::outage::is_usable;
 use crate::State;
+use crate::feature_level::PROTECTED_IMPORTS_LEVEL;
 use crate::model::key::{Alias, Key, KeyName};
 use crate::model::protection::ProtectedAccount;
 use crate::vocabulary::{AccountId, AliasName, KeyId, KeyOrigin, RegionName};
@@ -25,9 +26,9 @@ pub enum Gap {
     Replica,
     /// An alias of a multi-Region key is missing in a partner, or names another key there.
     Alias,
-    /// Imported material never leaves its region.
+    /// Imported material is not copied to the partners.
     Imported,
-    /// Nor does the material in a custom key store.
+    /// Nor is the material in a custom key store.
     KeyStore,
     /// The key has regional grants, or a partner has not confirmed a change to the grants of a protected key.
     Grants,
@@ -102,8 +103,7 @@ impl Class {
                 KeyOrigin::External => Gap::Imported,
                 _ => Gap::KeyStore,
             },
-            with_copy: key
-                .awaits_import()
+            with_copy: (key.awaits_import() || key.is_protected_import())
                 .then_some(Gap::Imported)
                 .or(key.rotation.pending.as_ref().map(|_| Gap::Rotation))
                 .or(is_unconfirmed.then_some(Gap::Unconfirmed)),
@@ -186,6 +186,32 @@ impl State {
     pub fn is_protected(&self, account: AccountId) -> bool {
         self.partners_of(account)
             .is_some_and(|partners| !partners.is_empty())
+    }
+
+    /// Whether this is an ordinary key that the feature level allows to be protected, and that never has been.
+    pub fn is_convertible(&self, key: &Key) -> bool {
+        let is_supported = match key.origin {
+            KeyOrigin::AwsKms => true,
+            KeyOrigin::External => self.has_level(PROTECTED_IMPORTS_LEVEL),
+            KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore | KeyOrigin::Kmip => false,
+        };
+        key.multi_region.is_none() && is_supported
+    }
+
+    /// Whether a convertible key belongs to a protected account, and all partners can receive it.
+    pub(crate) fn awaits_conversion(&self, key: &Key) -> bool {
+        let account = key.name.account;
+        let mut partners = self.partners_of(account).into_iter().flatten();
+
+        self.is_convertible(key)
+            && self.is_protected(account)
+            && partners.all(|partner| self.can_receive(partner, key))
+    }
+
+    /// Whether the last known feature level of `site` allows a protected copy of the key. That of imported keys is the
+    /// level at which a site receives grants.
+    pub(crate) fn can_receive(&self, site: &RegionName, key: &Key) -> bool {
+        key.origin != KeyOrigin::External || self.shares_grants_with(site)
     }
 
     /// Whether this is the copy of another region's protected key, which this region's own callers cannot see.
@@ -282,7 +308,11 @@ impl State {
 
     /// The reasons why `partners` could not serve a key as this region does.
     pub fn gaps_of(&self, key: &Key, partners: &[RegionName]) -> impl Iterator<Item = Gap> + use<> {
-        let gap = Class::of(key).and_then(|class| class.gap(self, partners));
+        let gap = match Class::of(key) {
+            // This is also true of a partner's copy, whose other gaps only the owner knows.
+            Some(_) if key.is_protected_import() && key.deletion.is_none() => Some(Gap::Imported),
+            class => class.and_then(|class| class.gap(self, partners)),
+        };
         let is_offered = !key.name.key_id.is_multi_region() && self.is_offered(&key.name);
         gap.into_iter()
             .chain(self.lacks_alias(key, partners).then_some(Gap::Alias))

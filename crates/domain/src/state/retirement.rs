@@ -9,7 +9,7 @@ use super::{Gap, LossStatus, State};
 use crate::feature_level::RETIREMENT_LEVEL;
 use crate::model::council::{CouncilMember, Motion, Resolution};
 use crate::model::identity::AccountStatus;
-use crate::model::key::Key;
+use crate::model::key::{Key, Material};
 use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, KmsError};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const RETIRING_SESSIONS_MS: u64 = 300_000;
 /// The part of a key that exists only in this region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stranded {
-    /// No other site has a copy.
+    /// No other site has a copy, or the imported material of a protected key.
     Key,
     /// Other sites have the key, but could not serve all its callers.
     Use(Gap),
@@ -167,6 +167,14 @@ impl State {
             remains(&copy.epoch.region) || created.any(|(region, _)| remains(region))
         });
         if !has_other_copy {
+            return Some(Stranded::Key);
+        }
+
+        let is_only_here = |material: &Arc<Material>| {
+            let imported = material.imported.as_ref();
+            material.wrapped.is_some() && imported.is_some_and(|imported| imported.imported_in.is_empty())
+        };
+        if key.is_protected_import() && self.materials_of(key.name, 0).any(is_only_here) {
             return Some(Stranded::Key);
         }
         if self.is_partner_copy(key) {

@@ -88,6 +88,7 @@ fn records() -> impl Strategy<Value = SharedRecord> {
         |(pending, materials)| SharedImport {
             pending,
             materials: materials.into_iter().collect(),
+            terms: Vec::new(),
         },
     );
     let parts = (
@@ -145,6 +146,7 @@ fn shipped_materials() -> impl Strategy<Value = Vec<MaterialInRecord<WrappedMate
             rotation_date: None,
             rotation_kind: None,
             material: new.wrapped,
+            imported: None,
         }
     });
     vec(one, 0..5)
@@ -208,6 +210,7 @@ fn import_reports() -> impl Strategy<Value = Command> {
                 incarnation,
                 revision,
                 materials,
+                terms: Vec::new(),
             },
         }))
     })

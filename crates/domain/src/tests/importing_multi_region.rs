@@ -61,6 +61,7 @@ fn report(from: &str, key: KeyName, incarnation: u8, revision: u64, materials: &
             incarnation: Incarnation([incarnation; 16]),
             revision,
             materials: materials.iter().map(|number| id(*number)).collect(),
+            terms: Vec::new(),
         },
     }))
 }
@@ -170,6 +171,7 @@ impl Replica {
         record.import = Some(SharedImport {
             pending: None,
             materials: [id(1)].into(),
+            terms: Vec::new(),
         });
         let mut replica = Self {
             region: paired(),
@@ -193,6 +195,7 @@ impl Replica {
             rotation_date: None,
             rotation_kind: None,
             material: material(*number).wrapped,
+            imported: None,
         };
         let proof = self.record.handover.as_ref().map(|to| HandoverProof {
             from: self.record.stamp.epoch.clone(),
@@ -312,6 +315,7 @@ fn new_material_is_imported_into_the_primary_first() {
         record.import = Some(SharedImport {
             pending: Some(id(2)),
             materials: [id(1), id(2)].into(),
+            terms: Vec::new(),
         });
     });
     let unaware = replica.shipment(&[]);
@@ -338,6 +342,7 @@ fn replica_deletes_pending_material_that_the_primary_deleted() {
         record.import = Some(SharedImport {
             pending: Some(id(2)),
             materials: [id(1), id(2)].into(),
+            terms: Vec::new(),
         });
     });
     replica.follow(&[2]);
@@ -348,6 +353,7 @@ fn replica_deletes_pending_material_that_the_primary_deleted() {
         record.import = Some(SharedImport {
             pending: None,
             materials: [id(1)].into(),
+            terms: Vec::new(),
         });
     });
     let shipment = replica.shipment(&[2]);
@@ -373,6 +379,7 @@ fn record_cannot_remove_material_that_was_once_current() {
         record.import = Some(SharedImport {
             pending: None,
             materials: [id(1), id(2)].into(),
+            terms: Vec::new(),
         });
     });
     replica.follow(&[2]);
@@ -380,6 +387,7 @@ fn record_cannot_remove_material_that_was_once_current() {
         record.import = Some(SharedImport {
             pending: None,
             materials: [id(2)].into(),
+            terms: Vec::new(),
         });
     });
     let followed = replica.follow(&[]);
@@ -394,6 +402,7 @@ fn record_is_refused_until_all_its_commitments_arrive() {
         record.import = Some(SharedImport {
             pending: None,
             materials: [id(1), id(3)].into(),
+            terms: Vec::new(),
         });
     });
     let waits = replica.follow(&[]);
@@ -413,6 +422,7 @@ fn replica_without_the_rotated_material_is_pending_import() {
         record.import = Some(SharedImport {
             pending: None,
             materials: [id(1), id(2)].into(),
+            terms: Vec::new(),
         });
     });
     replica.follow(&[2]);
@@ -435,6 +445,7 @@ fn expiry_on_a_replica_deletes_only_bytes_and_is_reported() {
         record.import = Some(SharedImport {
             pending: Some(id(2)),
             materials: [id(1), id(2)].into(),
+            terms: Vec::new(),
         });
     });
     replica.follow(&[2]);

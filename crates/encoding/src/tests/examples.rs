@@ -293,6 +293,7 @@ fn shipment() -> Shipment<WrappedMaterial> {
         rotation_date: Some(NOW),
         rotation_kind: Some(RotationKind::OnDemand),
         material: wrapped(),
+        imported: None,
     };
     Shipment {
         from: region(),

@@ -96,7 +96,7 @@ sampled! {
         current_rotation_date, current_rotation_kind, primary_incarnation, import, excluded, takeovers, lost_home, lost_copies, linked, kmip,
         abandoned, is_adopted, history,
     }
-    SharedImport { pending, materials }
+    SharedImport { pending, materials, terms }
     Receipt { from, key, stamp, incarnation, materials_held, outcome, complete, returned }
 }
 
@@ -107,6 +107,7 @@ impl<M: Sample> Sample for MaterialInRecord<M> {
             rotation_date: source.draw(),
             rotation_kind: source.draw(),
             material: source.draw(),
+            imported: source.draw(),
         }
     }
 }
@@ -133,6 +134,7 @@ impl<M: Sample> Sample for ShipmentBody<M> {
                 incarnation: source.draw(),
                 revision: source.draw(),
                 materials: source.draw(),
+                terms: source.draw(),
             },
             2 => Self::Claim(source.draw()),
             3 => Self::Abandoned(source.draw()),

@@ -17,7 +17,7 @@ use kms_domain::model::iam::{IamResource, PolicyVersion, Provider, ProviderKeys}
 use kms_domain::model::identity::Block;
 use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, Creator};
 use kms_domain::model::key::{
-    Alias, Deletion, DeletionDeadline, Import, Imported, Key, Material, Revisions, Rotation,
+    Alias, Deletion, DeletionDeadline, Import, ImportTerm, Imported, Key, Material, Revisions, Rotation,
 };
 use kms_domain::model::last_use::LastUse;
 use kms_domain::model::multi_region::{
@@ -83,7 +83,8 @@ sampled! {
     ReplicaCreation { principal, description, policy, tags, disabled }
     Handover { target, epoch, since }
     HandoverProof { from, to, signature }
-    Import { pending, absent }
+    Import { pending, absent, terms }
+    ImportTerm { material_id, author, number, until, is_superseded }
     Imported { commitment, expires, description, imported_in }
     ImportParameters {
         id, key, algorithm, wrapping_key_spec, public_sha256, private_wrapped, expires, used,

@@ -26,6 +26,7 @@ pub(crate) async fn get_parameters_for_import(
 
     let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
     let check = |key: &AuthorizedKey| {
+        key.state().check_imports_here(key.row(), key.arn())?;
         key.check_state()?;
         check_fits(key.row().spec, algorithm, spec)
     };

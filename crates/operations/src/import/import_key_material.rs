@@ -33,6 +33,7 @@ struct ImportOptions {
 impl ImportOptions {
     /// Checks that the key state allows an import and that the key spec supports the given parameters.
     fn check(&self, key: &AuthorizedKey) -> Result<(), KmsError> {
+        key.state().check_imports_here(key.row(), key.arn())?;
         key.check_state()?;
         symmetric_only("ImportType", self.import_type.is_some(), key)?;
         symmetric_only("KeyMaterialDescription", self.description.is_some(), key)?;
@@ -178,7 +179,7 @@ fn decide_import(
     }
 
     check_previous_public_key(key, material)?;
-    let matched = find_matching_material(service, state, row, material)?;
+    let matched = find_matching_material(service, state, row, material, options.material_id)?;
     if options.material_id.is_some() && options.material_id != matched {
         return Err(KmsError::IncorrectKeyMaterial(
             "The key material does not match the specified KeyMaterialId.".into(),
@@ -239,13 +240,20 @@ fn check_previous_public_key(key: &AuthorizedKey, material: &KeyMaterial) -> Res
 }
 
 /// Finds the key's existing material with the same bytes, by comparing commitments.
+///
+/// There are two if both sides of a failover have imported them as new material. The result is then the `named` one, or
+/// else one whose bytes are missing here.
 fn find_matching_material(
     service: &Service,
     state: &State,
     key: &Key,
     material: &KeyMaterial,
+    named: Option<MaterialId>,
 ) -> Result<Option<MaterialId>, OperationError> {
-    for row in state.materials_of(key.name, 0) {
+    let mut rows: Vec<_> = state.materials_of(key.name, 0).collect();
+    rows.sort_by_key(|row| (Some(row.material_id) != named, row.wrapped.is_some()));
+
+    for row in rows {
         let known = service.keyring.unwrap_commitment(state, key, row)?;
         let same = |known: &_| {
             material

@@ -195,10 +195,10 @@ fn authorize_creation(
     options: &KeyOptions,
 ) -> Result<Authorized, OperationError> {
     if let Some(managed) = authorizer.managed_region()?
-        && (options.origin != KeyOrigin::AwsKms || options.multi_region)
+        && (!matches!(options.origin, KeyOrigin::AwsKms | KeyOrigin::External) || options.multi_region)
     {
         return Err(KmsError::UnsupportedOperation(format!(
-            "Another site manages {managed}. It creates only single-Region keys of origin AWS_KMS there."
+            "Another site manages {managed}. It creates only single-Region keys of origin AWS_KMS or EXTERNAL there."
         ))
         .into());
     }

@@ -42,9 +42,9 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
         }
 
         let scan = move || -> Vec<_> {
-            let due = state
-                .keys()
-                .filter(|key| (may_convert || !key.is_convertible()) && state.needs_protection_step(key));
+            let due = state.keys().filter(|key| {
+                (may_convert || !state.is_convertible(key)) && state.needs_protection_step(key)
+            });
             due.map(|key| key.name).collect()
         };
         let keys = tokio::task::spawn_blocking(scan).await.unwrap_or_default();

@@ -31,7 +31,10 @@ pub enum Route {
 const fn revokes_at_any_copy(operation: Operation) -> bool {
     matches!(
         operation,
-        Operation::DisableKey | Operation::RevokeGrant | Operation::RetireGrant
+        Operation::DisableKey
+            | Operation::RevokeGrant
+            | Operation::RetireGrant
+            | Operation::DeleteImportedKeyMaterial
     )
 }
 
@@ -61,6 +64,9 @@ pub const fn manages_linked_key(operation: Operation) -> bool {
             | Operation::EnableKeyRotation
             | Operation::DisableKeyRotation
             | Operation::RotateKeyOnDemand
+            | Operation::GetParametersForImport
+            | Operation::ImportKeyMaterial
+            | Operation::DeleteImportedKeyMaterial
             | Operation::CreateGrant
             | Operation::ListGrants
             | Operation::ListRetirableGrants

@@ -64,9 +64,9 @@ async fn run() -> anyhow::Result<()> {
     terraform.assert_empty_plan()?;
 
     let applied = apply(["kept", "added"])?;
-    assert!(applied.contains("3 added, 0 changed, 3 destroyed"), "{applied}");
+    assert!(applied.contains("6 added, 0 changed, 3 destroyed"), "{applied}");
     terraform.assert_empty_plan()?;
-    for alias in ["alias/kept", "alias/added"] {
+    for alias in ["alias/kept", "alias/added", "alias/imported-added"] {
         ciphertexts.push(call(&ca, &grantee, "Encrypt", plaintext(alias)).await?);
     }
 

@@ -17,16 +17,14 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
     let sites = Sites::start("dismiss_running").await?;
     sites.protect(LOST).await?;
     let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
-    sites
-        .create_key(OWNER, "alias/imported", json!({"Origin": "EXTERNAL"}))
-        .await?;
+    sites.create_imported_key(OWNER, "alias/imported").await?;
     sites
         .expect(STAND_IN, "Encrypt", encrypt("alias/app"), &key)
         .await?;
 
     let dismiss = |region: &str| format!("-c {region} council dismiss {LOST} --yes");
     for region in [LOST, SUCCESSOR] {
-        assert_refused(&sites, &dismiss(region), "still manages 1 key and 1 account");
+        assert_refused(&sites, &dismiss(region), "still manages 2 keys and 1 account");
     }
     assert_refused(&sites, &dismiss(WITNESS), "is a witness");
 

@@ -1,6 +1,6 @@
 //! The successor manages the lost region's protected account, until a site of that name is back, or permanently.
 
-use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, on};
+use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, imports, on};
 use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{SETTLED, iam, new_user, reported};
@@ -40,6 +40,10 @@ impl Sites {
 
     async fn fail_over(&self) -> anyhow::Result<()> {
         self.kill(LOST)?;
+        self.promote().await
+    }
+
+    async fn promote(&self) -> anyhow::Result<()> {
         let line = format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes");
         self.prints(&line, "").await
     }
@@ -111,9 +115,11 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
     let old = sites.create_used_key(OWNER, "alias/old").await?;
     let doomed = sites.create_used_key(OWNER, "alias/doomed").await?.arn;
     let own = sites.create_key(PARTNER, "alias/new", json!({})).await?;
-    let imported = sites
-        .create_key(OWNER, "alias/imported", json!({"Origin": "EXTERNAL"}))
+    let imported = sites.create_imported_key(OWNER, "alias/imported").await?;
+    let unprotected = sites
+        .create_key(OWNER, "alias/unprotected", json!({"MultiRegion": true}))
         .await?;
+    sites.call(OWNER, "DisableKey", on(&unprotected)).await?;
     let shared = sites
         .create_key(OWNER, "alias/shared", json!({"MultiRegion": true}))
         .await?;
@@ -133,7 +139,10 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
     let tag = json!({"KeyId": shared, "Tags": [{"TagKey": "app", "TagValue": "orders"}]});
     sites.expect(OWNER, "TagResource", tag, "{}").await?;
 
-    sites.fail_over().await?;
+    sites.kill(LOST)?;
+    Box::pin(imports::stop_in_the_outage(&sites, &imported)).await?;
+    sites.promote().await?;
+    let late = Box::pin(imports::import_at_the_successor(&sites, &imported)).await?;
     let new = sites.create_used_key(STAND_IN, "alias/new").await?;
     Box::pin(change_aliases(&sites, &old.arn, &new.arn, &shared)).await?;
     sites
@@ -141,16 +150,22 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
         .await?;
     let scheduled = sites.call(STAND_IN, "ScheduleKeyDeletion", on(&doomed)).await?;
     assert_eq!(scheduled["KeyState"], "PendingDeletion");
-    for request in [json!({"MultiRegion": true}), json!({"Origin": "EXTERNAL"})] {
-        sites
-            .expect(STAND_IN, "CreateKey", request, "UnsupportedOperation")
-            .await?;
-    }
+    sites
+        .expect(
+            STAND_IN,
+            "CreateKey",
+            json!({"MultiRegion": true}),
+            "UnsupportedOperation",
+        )
+        .await?;
 
     let mut keys = sites.list(STAND_IN, "Keys", "KeyArn").await?;
-    assert_eq!(keys, arns(&[&old.arn, &doomed, &new.arn, &shared]));
+    assert_eq!(
+        keys,
+        arns(&[&old.arn, &doomed, &new.arn, &shared, &imported.arn, &late.arn])
+    );
     let aliases = sites.list(STAND_IN, "Aliases", "AliasArn").await?;
-    let names = ["imported", "moved", "new", "old", "shared"];
+    let names = ["imported", "late", "moved", "new", "old", "shared", "unprotected"];
     let expected = names.map(|name| format!("arn:aws:kms:{LOST}:{ACCOUNT}:alias/{name}"));
     assert_eq!(aliases, BTreeSet::from(expected));
     sites
@@ -169,8 +184,11 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
         Box::pin(manage_before_the_failback(&sites, route, &new.arn)).await?;
     }
 
+    Box::pin(imports::continue_at_the_owner(&sites, &imported, &late)).await?;
+
     sites.fail_back().await?;
-    keys.insert(imported);
+    Box::pin(imports::stay_at_the_owner(&sites, &[imported, late])).await?;
+    keys.insert(unprotected);
     assert_eq!(sites.list(OWNER, "Keys", "KeyArn").await?, keys);
     assert_eq!(sites.list(OWNER, "Aliases", "AliasArn").await?, aliases);
     sites
@@ -192,7 +210,7 @@ async fn change_aliases(sites: &Sites, old: &str, new: &str, shared: &str) -> an
     );
 
     let taken = json!({"AliasName": "alias/shared", "TargetKeyId": new});
-    let unprotected = |key: &str| json!({"AliasName": "alias/imported", "TargetKeyId": key});
+    let unprotected = |key: &str| json!({"AliasName": "alias/unprotected", "TargetKeyId": key});
     sites
         .expect(STAND_IN, "UpdateAlias", unprotected(new), "AlreadyExists")
         .await?;

@@ -5,6 +5,7 @@ use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, Credentials};
 use kms_harness::documented_commands::{check_output, fenced_blocks};
 use kms_harness::haproxy::Haproxy;
+use kms_harness::imports::import_over_http;
 use kms_harness::ports::PortBlock;
 use kms_harness::programs::shell;
 use kms_harness::scratch::Scratch;
@@ -259,6 +260,9 @@ async fn retiring_a_running_site_fails_no_call_of_a_protected_key() -> anyhow::R
     call(&home, &administrator, "CreateAlias", &alias).await?;
     let imported = call(&home, &administrator, "CreateKey", &json!({"Origin": "EXTERNAL"})).await?;
     let imported = imported["KeyMetadata"]["Arn"].as_str().context("no ARN")?;
+    let at_home =
+        async |operation: &str, request: Value| call(&home, &administrator, operation, &request).await;
+    import_over_http(at_home, imported, &[7; 32]).await?;
     let session = assume_new_role(&home, &administrator).await?;
     let callers = [administrator, session];
 

@@ -81,7 +81,14 @@ impl Outage<'_> {
         let state = self.state;
         Some(match cause {
             Cause::NoCopy(key) => self.no_copy(state.key(key)?),
-            // The copies of a protected key differ only until the next record arrives.
+            Cause::KeyState(key)
+                if state
+                    .key(key)
+                    .is_some_and(|key| self.lacks_imported_material(key)) =>
+            {
+                self.no_copy(state.key(key)?)
+            }
+            // Otherwise the copies of a protected key differ only until the next record arrives.
             Cause::KeyState(key) | Cause::Alias(key, _) if state.key(key)?.owner().is_some() => self.lag(),
             Cause::KeyState(key) => self.key_state(state.key(key)?),
             Cause::Alias(key, alias) => self.alias(state.key(key)?, alias),
@@ -127,6 +134,11 @@ impl Outage<'_> {
         )
     }
 
+    /// Whether this is the stand-in's copy of a protected key, which does not receive the imported material.
+    fn lacks_imported_material(&self, key: &Key) -> bool {
+        self.is_stand_in() && key.is_protected_import() && key.awaits_import()
+    }
+
     fn no_copy(&self, key: &Key) -> AccessCause {
         let id = key.name.key_id;
         let other = self.other_region();
@@ -147,7 +159,7 @@ impl Outage<'_> {
             };
         }
 
-        if key.multi_region.is_none() {
+        if !id.is_multi_region() {
             let create = format!(
                 "keys create --spec {} --usage {} --replica {other}",
                 key.spec, key.usage

@@ -258,7 +258,8 @@ function configuration(metadata) {
       ? `Multi-Region primary, ${replicas > 0 ? count(replicas, "replica") : "no replicas"}`
       : `Multi-Region replica of ${copies?.PrimaryKey?.Region}`;
   const partners = partnersOf(metadata).join(", ");
-  const ordinary = partners ? `Ordinary, also stored in ${partners}` : "Single-Region";
+  const without = metadata.Origin === "EXTERNAL" ? " without its material" : "";
+  const ordinary = partners ? `Ordinary, also stored in ${partners}${without}` : "Single-Region";
   return facts([
     ["Key spec", metadata.KeySpec],
     ["Key usage", labelOf(metadata.KeyUsage)],

@@ -1,14 +1,16 @@
 //! DeleteImportedKeyMaterial.
 
-use super::deletion::delete_materials;
+use super::deletion::{Cause, delete_materials};
 use crate::commands::Outcome;
 use crate::key_states::usable::wrong_origin;
 use crate::model::command::DeleteImportedKeyMaterial;
+use crate::multi_region::keys::protection::not_managed_here;
 use crate::rules::keys::key_for_revocation;
 use crate::vocabulary::KeyOrigin;
 use crate::{Changes, KmsError, Operation, Reply, State};
 
-/// Deletes the bytes of one material in this region. Succeeds if they are already absent.
+/// Deletes the bytes of one material in this region, or in all copies of a protected key. Succeeds
+/// if they are already absent.
 ///
 /// If the material was never current, the primary also removes its row, here and in the replicas. During a
 /// handover it deletes only the bytes, because revoking access must not wait for another region.
@@ -19,6 +21,12 @@ pub(crate) fn handle(state: &State, command: &DeleteImportedKeyMaterial) -> Outc
         return Err(wrong_origin(key, &arn));
     }
     let material_id = command.material_id.or(key.current_material);
+    // The primary may have material that this copy does not know yet.
+    let is_known = material_id.is_some_and(|id| state.material(&key.name, &id).is_some());
+    if !is_known && key.is_protected_import() && key.is_replica() {
+        return Err(not_managed_here(key, arn));
+    }
+
     let mut changes = Changes::none();
     if let Some(id) = material_id {
         if state.material(&key.name, &id).is_none() {
@@ -26,7 +34,7 @@ pub(crate) fn handle(state: &State, command: &DeleteImportedKeyMaterial) -> Outc
                 "Key material {id} is not associated with {arn}."
             )));
         }
-        delete_materials(state, &mut changes, &key.name, &[id]);
+        delete_materials(state, &mut changes, &key.name, &[id], Cause::Request);
     }
     Ok((Reply::KeyMaterialDeleted { material_id }, changes))
 }

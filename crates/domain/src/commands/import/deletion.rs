@@ -1,14 +1,21 @@
 //! Deletes imported key material, on request or when it expires.
 
-use crate::model::key::{Imported, Key, KeyName, Material};
-use crate::model::rows::Row;
-use crate::multi_region::keys::reports::report_imports;
+use crate::model::key::{ImportTerm, Key, KeyName};
+use crate::multi_region::keys::imports::{add_term, put_changed_import};
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::keys::key_after;
-use crate::rules::materials::{evict, import_of, material_after, remove_material};
+use crate::rules::materials::{erase_bytes, import_of, material_after, remove_material};
 use crate::vocabulary::MaterialId;
 use crate::{Changes, State};
-use std::sync::Arc;
+
+/// Why material is deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// A caller asks for it. All copies of a protected key delete the material too.
+    Request,
+    /// It has expired here. Another site may have extended it meanwhile, so each copy follows its own clock.
+    Expiry,
+}
 
 /// Whether this copy may change the key's shared state.
 pub(crate) fn may_change_shared_state(state: &State, key: &Key) -> bool {
@@ -17,7 +24,13 @@ pub(crate) fn may_change_shared_state(state: &State, key: &Key) -> bool {
 
 /// Deletes the bytes of these imported materials. If this copy may change shared state, it also removes the
 /// row of a pending material, because no ciphertext depends on it.
-pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyName, ids: &[MaterialId]) {
+pub(crate) fn delete_materials(
+    state: &State,
+    changes: &mut Changes,
+    name: &KeyName,
+    ids: &[MaterialId],
+    cause: Cause,
+) {
     let (Some(before), Some(key)) = (state.key(name), key_after(state, changes, name)) else {
         return;
     };
@@ -30,18 +43,18 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
         let Some(material) = material_after(state, changes, name, id).filter(|m| m.imported.is_some()) else {
             continue;
         };
+        if cause == Cause::Request && key.is_protected_import() {
+            add_term(state, &mut key, *id, ImportTerm::DELETED);
+            changed = true;
+        }
+
         let is_pending = key.imported_pending() == Some(*id);
         if is_pending && drops_row {
             remove_material(changes, &material);
             import_of(&mut key).pending = None;
             shared = true;
         } else if material.wrapped.is_some() {
-            remove_bytes(changes, &material);
-            // Only a key with an import status tracks absent materials, even if a damaged row claims to be
-            // imported.
-            if !is_pending && let Some(import) = &mut key.import {
-                import.absent.insert(*id);
-            }
+            erase_bytes(changes, &mut key, &material);
             changed = true;
         }
     }
@@ -55,22 +68,6 @@ pub(crate) fn delete_materials(state: &State, changes: &mut Changes, name: &KeyN
     if shared {
         shared_change(state, changes, key);
     } else {
-        report_imports(state, changes, &mut key);
-        changes.put(Row::Key(Arc::new(key)));
+        put_changed_import(state, changes, key);
     }
-}
-
-fn remove_bytes(changes: &mut Changes, material: &Material) {
-    changes.put(Row::Material(Arc::new(Material {
-        wrapped: None,
-        revision: material.revision.saturating_add(1),
-        imported: material.imported.as_deref().map(|imported| {
-            Box::new(Imported {
-                expires: None,
-                ..imported.clone()
-            })
-        }),
-        ..material.clone()
-    })));
-    evict(changes, material);
 }

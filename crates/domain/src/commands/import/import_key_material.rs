@@ -3,9 +3,10 @@
 use crate::commands::Outcome;
 use crate::model::command::ImportKeyMaterial;
 use crate::model::error::StateProblem;
-use crate::model::key::{Imported, Key, Material};
+use crate::model::key::{ImportTerm, Imported, Key, Material};
 use crate::model::rows::{ImportParameters, Row, UsedFor};
-use crate::multi_region::keys::reports::report_imports;
+use crate::multi_region::keys::imports::{add_term, put_changed_import};
+use crate::multi_region::keys::protection::acts_as_owner;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::materials::{evict, import_of};
 use crate::rules::region::{check_wrapping_key, current_region};
@@ -22,6 +23,8 @@ pub(crate) fn handle(state: &State, command: &ImportKeyMaterial) -> Outcome {
     let usable = UsableKey::check(state, &command.key, Operation::ImportKeyMaterial)?;
     let key = usable.key();
     let arn = usable.arn();
+    state.check_imports_here(key, arn)?;
+
     let parameters = valid_parameters(state, command)?;
     if let Some(used) = &parameters.used {
         return handle_retry(state, used, command);
@@ -81,8 +84,8 @@ fn check_request(state: &State, command: &ImportKeyMaterial) -> Result<(), KmsEr
     check_wrapping_key(state, &command.commitment)
 }
 
-/// Reimports existing material, whether or not its bytes are still present. This does not change shared
-/// state.
+/// Reimports existing material, whether or not its bytes are still present. This changes shared state only for
+/// a protected key.
 fn import_again(
     state: &State,
     held: &Key,
@@ -116,8 +119,13 @@ fn import_again(
 
     let mut key = with_raised_revisions(held);
     import_of(&mut key).absent.remove(&id);
-    report_imports(state, changes, &mut key);
-    changes.put(Row::Key(Arc::new(key)));
+    add_term(
+        state,
+        &mut key,
+        id,
+        command.expires.unwrap_or(ImportTerm::NO_EXPIRY),
+    );
+    put_changed_import(state, changes, key);
     Ok(())
 }
 
@@ -140,9 +148,7 @@ fn import_new(
     let id = command.material.material_id;
     if key.current_material.is_none() {
         key.current_material = Some(id);
-        // A cancelled deletion leaves the key disabled. Importing its first material enables it, unless the
-        // key is adopted, because the previous KMS may have had it disabled.
-        key.enabled |= state.adoption(&key.name).is_none();
+        enable_at_first_import(state, &mut key);
     } else {
         import_of(&mut key).pending = Some(id);
     }
@@ -164,8 +170,31 @@ fn import_new(
         })),
     })));
     key.next_material_sequence = key.next_material_sequence.saturating_add(1);
+    add_term(
+        state,
+        &mut key,
+        id,
+        command.expires.unwrap_or(ImportTerm::NO_EXPIRY),
+    );
     shared_change(state, changes, key);
     Ok(())
+}
+
+/// A cancelled deletion leaves the key disabled, and its first material enables it. That does not apply to an adopted
+/// key, which the previous KMS may have had disabled, or at a successor, where DisableKey works without material.
+fn enable_at_first_import(state: &State, key: &mut Key) {
+    if state.adoption(&key.name).is_some() || state.is_partner_copy(key) {
+        return;
+    }
+
+    key.enabled = true;
+    if key.is_protected_import()
+        && let Some(link) = key.link_mut()
+    {
+        link.enabled = true;
+        link.has_disabled = false;
+        link.is_disable_pending = false;
+    }
 }
 
 /// Checks that the key accepts new material. It must be the primary, have no material pending rotation, and
@@ -185,6 +214,11 @@ fn check_accepts_new_material(state: &State, key: &Key, arn: &KeyArn) -> Result<
         .is_some_and(|copy| state.is_orphan(copy));
     if current_region(state)?.fenced || orphan {
         return Err(KmsError::KeyUnavailable(arn.clone()));
+    }
+    if key.current_material.is_none() && state.adoption(&key.name).is_some() && !acts_as_owner(state, key) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "Only its own site can check the first key material of the adopted key {arn}. Import it after the failback."
+        )));
     }
     if key.current_material.is_some() && key.spec != KeySpec::SymmetricDefault {
         return Err(incorrect(arn, "does not match the"));

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 /// Stores the key pair until it expires. If the key has too many, removes those that expire first.
 pub(crate) fn handle(state: &State, parameters: &ImportParameters) -> Outcome {
-    UsableKey::check(state, &parameters.key, Operation::GetParametersForImport)?;
+    let usable = UsableKey::check(state, &parameters.key, Operation::GetParametersForImport)?;
+    state.check_imports_here(usable.key(), usable.arn())?;
     check_wrapping_key(state, &parameters.private_wrapped)?;
     let taken = state.import_parameters(&parameters.key, &parameters.id).is_some();
     if taken || parameters.used.is_some() {

@@ -40,11 +40,13 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, shipment: &Shipment<Wra
                 incarnation,
                 revision,
                 materials,
+                terms,
             } => {
                 let report = ImportReport {
                     incarnation: *incarnation,
                     revision: *revision,
                     materials,
+                    terms,
                 };
                 accept_import_report(state, shipment, &report, &mut changes)
             }
@@ -90,7 +92,10 @@ fn check_wrapping(region: &Region, shipment: &Shipment<WrappedMaterial>) -> Resu
     let ShipmentBody::Record { materials, .. } = &shipment.body else {
         return Ok(());
     };
-    let is_current = |m: &MaterialInRecord<WrappedMaterial>| m.material.wrapping_key == region.wrapping_key;
+    let is_current = |m: &MaterialInRecord<WrappedMaterial>| {
+        let mut parts = m.imported.iter().chain([&m.material]);
+        parts.all(|part| part.wrapping_key == region.wrapping_key)
+    };
     if materials.iter().all(is_current) {
         Ok(())
     } else {

@@ -8,7 +8,7 @@
 //! The proposer must ensure that the readings come from a majority. This module does not know the membership.
 
 use crate::commands::Outcome;
-use crate::commands::import::deletion::delete_materials;
+use crate::commands::import::deletion::{Cause, delete_materials};
 use crate::feature_level::{DELETION_NOTICES_LEVEL, TOMBSTONE_HISTORY_LEVEL};
 use crate::limits::{
     ANSWER_RETENTION_MS, ANSWERS_PER_PULSE_MAX, EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_PULSE_MAX,
@@ -197,7 +197,7 @@ fn delete_expired_materials(state: &State, changes: &mut Changes, log_time: Time
         by_key.entry(key).or_default().push(material);
     }
     for (key, materials) in by_key {
-        delete_materials(state, changes, &key, &materials);
+        delete_materials(state, changes, &key, &materials, Cause::Expiry);
     }
 }
 

@@ -5,6 +5,7 @@ use crate::limits::ON_DEMAND_ROTATIONS_MAX;
 use crate::model::error::StateProblem;
 use crate::model::key::{Key, KeyName, Material, RotationKind};
 use crate::model::rows::Row;
+use crate::multi_region::keys::rotation::rotation_blocked_by;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::materials::import_of;
 use crate::rules::rotation::{check_active_primary, check_on_demand_quota};
@@ -15,6 +16,8 @@ use std::sync::Arc;
 /// Rotates at once to the pending material. It must be imported here and in every replica's region, so that
 /// no region receives a ciphertext that it cannot decrypt. This includes lost regions, because imported
 /// material cannot be replicated to them or from them later.
+///
+/// The partners of a protected key need only its commitment, as they would need generated material.
 pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outcome {
     let usable = UsableKey::check(state, name, Operation::RotateKeyOnDemand)?;
     let held = usable.key();
@@ -33,6 +36,15 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
         ));
     };
     check_on_demand_quota(held, arn, ON_DEMAND_ROTATIONS_MAX)?;
+    if held.is_protected_import()
+        && let Some(partner) = rotation_blocked_by(state, name).first()
+    {
+        return Err(KmsError::DependencyTimeout(format!(
+            "{partner} does not know the new key material of key {} yet. Try again when that site responds, or \
+             is declared lost.",
+            name.key_id
+        )));
+    }
 
     let mut changes = Changes::none();
     changes.put(Row::Material(Arc::new(Material {
@@ -53,7 +65,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
     Ok((reply, changes))
 }
 
-/// Returns the pending material if it is imported in every region that has a copy of the key.
+/// Returns the pending material if it is imported here, and in every replica of a multi-Region key.
 fn material_held_everywhere<'a>(state: &'a State, key: &Key) -> Option<&'a Material> {
     let material = state.material(&key.name, &key.imported_pending()?)?;
     let imported = material.imported.as_ref()?;
@@ -62,5 +74,5 @@ fn material_held_everywhere<'a>(state: &'a State, key: &Key) -> Option<&'a Mater
             .keys()
             .all(|replica| imported.imported_in.contains(replica))
     });
-    (material.wrapped.is_some() && in_every_replica).then_some(material)
+    (material.wrapped.is_some() && (in_every_replica || key.is_protected_import())).then_some(material)
 }

@@ -2,7 +2,7 @@
 
 use super::name::KeyName;
 use super::rotation::RotationKind;
-use crate::vocabulary::{MaterialId, RegionName, RegionSet, Timestamp, WrappingKeyId};
+use crate::vocabulary::{Incarnation, MaterialId, RegionName, RegionSet, Timestamp, WrappingKeyId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -13,6 +13,30 @@ pub struct Import {
     pub pending: Option<MaterialId>,
     /// Materials other than `pending` whose bytes are not in this region. Regional.
     pub absent: BTreeSet<MaterialId>,
+    /// The imports and deletions of a protected key's materials, in order of material and author. All copies merge them.
+    pub terms: Vec<ImportTerm>,
+}
+
+/// A site's newest import or deletion of one material of a protected key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportTerm {
+    /// The material.
+    pub material_id: MaterialId,
+    /// The incarnation of the site. A restored site has a new one, so it cannot replace a term that it has forgotten.
+    pub author: Incarnation,
+    /// Counts the author's terms for this material.
+    pub number: u64,
+    /// When the material expires, or [`Self::NO_EXPIRY`] or [`Self::DELETED`].
+    pub until: Timestamp,
+    /// Whether a site that knew of this term has imported the material since.
+    pub is_superseded: bool,
+}
+
+impl ImportTerm {
+    /// The end of a deleted material.
+    pub const DELETED: Timestamp = Timestamp(0);
+    /// The end of a material that does not expire.
+    pub const NO_EXPIRY: Timestamp = Timestamp(u64::MAX);
 }
 
 /// Key material, or a commitment to it, wrapped under this region's wrapping key; opaque here.
@@ -76,9 +100,10 @@ impl Material {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Imported {
     /// The wrapped 32-byte commitment to the material. It is used to recognize the same bytes when they are
-    /// reimported here or imported in another region. The bytes themselves are never replicated.
+    /// reimported here or imported in another region. The bytes themselves leave a site only for the
+    /// owner of a protected key.
     pub commitment: WrappedMaterial,
-    /// The log time at which the bytes expire. Regional.
+    /// The log time at which the bytes expire. Regional, unless the key is protected.
     pub expires: Option<Timestamp>,
     /// The description. Regional, and kept when the bytes are deleted.
     pub description: String,

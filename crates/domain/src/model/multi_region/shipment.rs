@@ -5,10 +5,10 @@ use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::feature_level::{
     ABANDONMENT_LEVEL, ADOPTION_LEVEL, KEPT_REVOCATIONS_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL,
-    PROTECTION_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
+    PROTECTED_IMPORTS_LEVEL, PROTECTION_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
 };
 use crate::model::history::History;
-use crate::model::key::{KeyName, PendingRotation, RotationKind};
+use crate::model::key::{ImportTerm, KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
 use crate::model::recovery::{Abandonment, Claim, Takeover};
 use crate::vocabulary::{
@@ -88,6 +88,7 @@ impl SharedRecord {
             !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
         match (self.lost_copies.is_empty(), has_recovery_fields) {
             _ if self.kmip.as_ref().is_some_and(|object| object.is_disabled) => KEPT_REVOCATIONS_LEVEL,
+            _ if self.owner().is_some() && self.origin == KeyOrigin::External => PROTECTED_IMPORTS_LEVEL,
             _ if self.is_adopted => ADOPTION_LEVEL,
             _ if self.owner().is_some() => PROTECTION_LEVEL,
             _ if self
@@ -133,7 +134,7 @@ impl SharedRecord {
     }
 }
 
-/// The shared import state of a key with origin EXTERNAL. The imported bytes are never replicated.
+/// The shared import state of a key with origin EXTERNAL.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SharedImport {
     /// The material that is pending rotation by RotateKeyOnDemand.
@@ -141,6 +142,8 @@ pub struct SharedImport {
     /// All of the key's materials, including `pending`. Any other material was deleted before it became
     /// current.
     pub materials: BTreeSet<MaterialId>,
+    /// See [`crate::model::key::Import::terms`].
+    pub terms: Vec<ImportTerm>,
 }
 
 /// A replication message about one key. `M` is the form of its key material:
@@ -195,6 +198,8 @@ pub enum ShipmentBody<M> {
         revision: u64,
         /// The materials whose bytes the sender has, in ascending order.
         materials: Vec<MaterialId>,
+        /// See [`crate::model::key::Import::terms`].
+        terms: Vec<ImportTerm>,
     },
     /// A region with an orphaned copy claims the primary role.
     Claim(Box<Claim>),
@@ -225,4 +230,6 @@ pub struct MaterialInRecord<M> {
     pub rotation_kind: Option<RotationKind>,
     /// The encrypted material or, for imported material, the encrypted commitment to it.
     pub material: M,
+    /// The encrypted bytes of imported material, which a successor sends to the owner of a protected key.
+    pub imported: Option<M>,
 }

@@ -11,6 +11,7 @@ use crate::State;
 use crate::model::key::Key;
 use crate::model::multi_region::AcceptOutcome;
 use crate::model::protocol_text::replica_rejected;
+use crate::state::copies::lacks_material;
 use crate::vocabulary::Epoch;
 use std::sync::Arc;
 
@@ -72,9 +73,10 @@ pub(crate) fn examine<'a>(
         {
             return Ok(RecordAction::Reprieve(key));
         }
+        // A key from before its first import has no material with which to verify a proof, and none to disclose.
         RecordRule::NotMultiRegion
-            if view.has_copy
-                && let Some(key) = state.key(&view.key)
+            if let Some(key) = state.key(&view.key)
+                && (view.has_copy || lacks_material(state, key))
                 && may_have_copies(state, key) =>
         {
             return Ok(RecordAction::Convert(key));

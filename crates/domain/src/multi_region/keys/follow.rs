@@ -165,7 +165,8 @@ pub(super) fn follow(
     follow_replication(state, multi_region, view);
 
     let must_report_again = on_record_followed(state, changes, key, view);
-    if has_dropped_bytes || stops_creating || has_new_epoch || must_report_again {
+    let may_have_other_imports = has_dropped_bytes || key.is_protected_import();
+    if may_have_other_imports || stops_creating || has_new_epoch || must_report_again {
         report_imports(state, changes, key);
     }
 }

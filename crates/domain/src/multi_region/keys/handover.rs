@@ -138,7 +138,9 @@ pub(crate) fn respond_to_handover(
         multi_region.epoch_promised = multi_region.epoch_promised.max(epoch.counter);
     }
 
-    let decline = decline.or(key.awaits_import().then_some(DeclineReason::PendingImport));
+    // A successor's offer of a protected key includes all the imported material that it has.
+    let needs_import = key.awaits_import() && key.owner().is_none();
+    let decline = decline.or(needs_import.then_some(DeclineReason::PendingImport));
     if let Some(reason) = decline {
         count_authz_change(held, &mut key);
         if key != *held {

@@ -3,7 +3,8 @@
 use super::epoch_chain::is_one_step;
 use crate::State;
 use crate::limits::{
-    HANDOVER_PROOFS_MAX, IMPORTED_MATERIALS_PER_KEY_MAX, MATERIALS_PER_SHIPMENT_MAX, REPLICAS_PER_KEY_MAX,
+    HANDOVER_PROOFS_MAX, IMPORT_TERMS_PER_KEY_MAX, IMPORTED_MATERIALS_PER_KEY_MAX,
+    MATERIALS_PER_SHIPMENT_MAX, REPLICAS_PER_KEY_MAX,
 };
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
@@ -108,9 +109,11 @@ fn check_form(view: &RecordView<'_>, to: &RegionName) -> Result<(), AcceptOutcom
     if record.owner().is_none() && !view.key.key_id.is_multi_region() {
         return Err(refused("the key id is not that of a multi-Region key"));
     }
-    if record.owner().is_some() && (view.key.key_id.is_multi_region() || record.origin != KeyOrigin::AwsKms) {
+    let is_ordinary = !view.key.key_id.is_multi_region()
+        && matches!(record.origin, KeyOrigin::AwsKms | KeyOrigin::External);
+    if record.owner().is_some() && !is_ordinary {
         return Err(refused(
-            "only an ordinary key with generated material can be protected",
+            "only an ordinary key with generated or imported material can be protected",
         ));
     }
 
@@ -172,7 +175,8 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
         return Ok(());
     };
 
-    if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
+    let terms_max = record.owner().map_or(0, |_| IMPORT_TERMS_PER_KEY_MAX);
+    if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX || import.terms.len() > terms_max {
         return Err(refused("the record lists more key materials than a key may have"));
     }
     let is_named = |id: &MaterialId| import.materials.contains(id);

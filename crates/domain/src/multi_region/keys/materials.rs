@@ -1,5 +1,6 @@
 //! Stores the key materials that arrive with a record, and tracks which regions hold each material.
 
+use super::imports::accept_imports;
 use super::incoming::{RecordView, refused};
 use crate::feature_level::RESENT_MATERIALS_LEVEL;
 use crate::model::key::{Import, Imported, Key, KeyName, Material, WrappedMaterial};
@@ -23,8 +24,8 @@ pub(crate) struct ShippedMaterials<'a> {
 
 /// Stores the shipped materials that are new here. An existing material is never overwritten.
 ///
-/// For an imported key only commitments arrive. Those that the record does not list were deleted, and are
-/// skipped.
+/// For an imported key, commitments arrive. Those that the record does not list were deleted, and are
+/// skipped. The bytes of a protected key follow the rules in [`super::imports`].
 pub(crate) fn add_materials(
     state: &State,
     changes: &mut Changes,
@@ -56,6 +57,8 @@ pub(crate) fn add_materials(
         key.next_material_sequence = key.next_material_sequence.saturating_add(1);
         key.revisions.material = key.revisions.material.saturating_add(1);
     }
+
+    accept_imports(state, changes, key, shipped.materials, view);
 }
 
 /// An imported material whose commitment is known, but whose bytes have not been imported in this region.
@@ -105,6 +108,7 @@ pub(crate) fn follow_import(
     key.import = Some(Box::new(Import {
         pending: import.pending,
         absent,
+        terms: key.import_terms().to_vec(),
     }));
 
     has_dropped_bytes

@@ -41,6 +41,7 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         import: (key.origin == KeyOrigin::External).then(|| SharedImport {
             pending: key.imported_pending(),
             materials: state.materials_of(key.name, 0).map(|m| m.material_id).collect(),
+            terms: key.import_terms().to_vec(),
         }),
         excluded: multi_region.excluded(),
         takeovers: multi_region.takeovers.clone(),
@@ -212,7 +213,9 @@ fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<
         key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());
     let missing: Vec<&Arc<Material>> = state
         .materials_of(key.name, 0)
-        .filter(|material| is_unsure || !material.held_by.contains(peer))
+        .filter(|material| {
+            is_unsure || returns_bytes(key, material, peer) || !material.held_by.contains(peer)
+        })
         .collect();
     if missing.len() <= MATERIALS_PER_SHIPMENT_MAX {
         return (missing, true);
@@ -225,6 +228,11 @@ fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<
     chosen.extend(others.into_iter().take(free));
     chosen.sort_by_key(|m| m.sequence);
     (chosen, false)
+}
+
+/// Whether a record for `peer` carries the imported bytes of this material, because they were imported in its place.
+fn returns_bytes(key: &Key, material: &Material, peer: &RegionName) -> bool {
+    key.is_protected_import() && key.owner() == Some(peer) && material.wrapped.is_some()
 }
 
 fn encrypt_for_peer<R: Reseal>(
@@ -243,11 +251,18 @@ fn encrypt_for_peer<R: Reseal>(
         epoch: multi_region.epoch.clone(),
         shared_revision: multi_region.shared_revision,
     };
+    let imported = if returns_bytes(key, material, &peer.name) {
+        Some(reseal.seal_imported(region, peer, &binding, material)?)
+    } else {
+        None
+    };
+
     Ok(MaterialInRecord {
         material_id: material.material_id,
         rotation_date: material.rotation_date,
         rotation_kind: material.rotation_kind,
         material: reseal.seal(region, peer, &binding, material)?,
+        imported,
     })
 }
 
@@ -259,6 +274,7 @@ pub(crate) fn imports_body<S>(state: &State, peer: &RegionName, key: &Key) -> Op
         incarnation: copy.incarnation,
         revision: key.revisions.material,
         materials: materials_with_bytes(state, &key.name),
+        terms: key.import_terms().to_vec(),
     })
 }
 

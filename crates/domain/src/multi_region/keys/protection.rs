@@ -1,6 +1,7 @@
 //! How the copies of a protected key differ from other linked copies.
 
 use super::disables::{lacks_any, merge, new_disable};
+use super::imports::add_first_terms;
 use super::linking::follow_aliases;
 use super::replica_set::first_primary;
 use crate::feature_level::{KEY_RECOVERY_LEVEL, MANAGEMENT_LEVEL, PROTECTION_LEVEL};
@@ -28,12 +29,17 @@ pub(crate) fn convert(state: &State, region: &Region, held: &Key) -> Key {
         disables: Vec::from_iter(is_revoked.then(|| new_disable(&region.name, &[], state.log_time()))),
         ..Link::default()
     }));
+
+    // Likewise, its material may have been imported again.
+    if !region.fenced {
+        add_first_terms(state, &mut key);
+    }
     key
 }
 
 /// Whether an ordinary key may have been converted after the backup from which this region was restored.
 pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
-    key.is_convertible()
+    state.is_convertible(key)
         && state.has_level(PROTECTION_LEVEL)
         && state.region().is_some_and(|own| state.was_restored(&own.name))
 }

@@ -353,10 +353,10 @@ fn must_send_materials_first(state: &State, view: &RecordView<'_>, copy: &MultiR
 
 /// Whether a restored copy accepts the record without a chain of proofs. The sender must prove possession of
 /// the key's material. If the copy has no material to verify that with, only a forwarded record of the same
-/// primary is accepted.
+/// primary is accepted, or a record of the same protected key.
 fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
     let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
-    let is_same_history = key.current_material.is_none() && same_primary;
+    let is_same_history = key.current_material.is_none() && (same_primary || key.is_protected_import());
     copy.unconfirmed && (view.has_copy || is_same_history)
 }
 

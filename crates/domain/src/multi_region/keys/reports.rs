@@ -1,10 +1,11 @@
 //! A replica's reports to its primary: that the replica was deleted, and which imported materials it holds.
 
+use super::imports::accept_reported_terms;
 use super::incoming::refused;
 use super::replica_set::remove_replica;
 use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
-use crate::limits::IMPORTED_MATERIALS_PER_KEY_MAX;
-use crate::model::key::{Key, WrappedMaterial};
+use crate::limits::{IMPORT_TERMS_PER_KEY_MAX, IMPORTED_MATERIALS_PER_KEY_MAX};
+use crate::model::key::{ImportTerm, Key, WrappedMaterial};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Receipt, Role, Shipment};
 use crate::model::protocol_text::{RetryReason, StoredReason};
 use crate::model::rows::{Region, Row, RowKey};
@@ -84,6 +85,7 @@ pub(crate) struct ImportReport<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) revision: u64,
     pub(crate) materials: &'a [MaterialId],
+    pub(crate) terms: &'a [ImportTerm],
 }
 
 /// Stores a replica's report on the primary, unless a newer report from the same incarnation is already
@@ -94,7 +96,9 @@ pub(crate) fn accept_import_report(
     report: &ImportReport<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX {
+    if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX
+        || report.terms.len() > IMPORT_TERMS_PER_KEY_MAX
+    {
         return refused("the report lists more key materials than a key may have");
     }
 
@@ -132,6 +136,8 @@ pub(crate) fn accept_import_report(
             }
         });
     }
+
+    accept_reported_terms(state, changes, shipment, report.terms);
     AcceptOutcome::ImportsRecorded { revision }
 }
 

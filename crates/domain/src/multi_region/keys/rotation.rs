@@ -115,17 +115,21 @@ pub fn rotation_blocked_by(state: &State, key: &KeyName) -> Vec<RegionName> {
         return Vec::new();
     }
 
-    let is_alone = !multi_region
-        .replicas
-        .keys()
-        .any(|region| has_bytes_of(region, material));
+    // The partners of a protected key need only the commitment to imported material.
+    let needs_imports = material.imported.is_some() && held.owner().is_none();
+    let is_ready = |region: &RegionName| {
+        if needs_imports {
+            has_bytes_of(region, material)
+        } else {
+            material.held_by.contains(region)
+        }
+    };
+
+    let is_alone = !multi_region.replicas.keys().any(is_ready);
     let waits_for = |region: &RegionName, replica: &Replica| {
-        material.imported.is_some()
-            || !is_not_waited_for(state, region, replica)
-            || (replica.excluded && is_alone)
+        needs_imports || !is_not_waited_for(state, region, replica) || (replica.excluded && is_alone)
     };
     let replicas = multi_region.replicas.iter();
-    let missing =
-        replicas.filter(|(region, replica)| !has_bytes_of(region, material) && waits_for(region, replica));
+    let missing = replicas.filter(|(region, replica)| !is_ready(region) && waits_for(region, replica));
     missing.map(|(region, _)| region.clone()).collect()
 }

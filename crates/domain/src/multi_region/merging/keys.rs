@@ -138,7 +138,7 @@ pub(crate) fn write_settings(
 
 /// Whether the copy in `region` can have edits of its own: the key has failed over, or that region was lost
 /// or restored. A primary accepts no settings from any other replica.
-fn may_have_diverged(state: &State, region: &RegionName, takeovers: &[Takeover]) -> bool {
+pub(crate) fn may_have_diverged(state: &State, region: &RegionName, takeovers: &[Takeover]) -> bool {
     !takeovers.is_empty() || state.loss(region).is_some()
 }
 

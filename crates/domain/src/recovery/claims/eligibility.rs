@@ -47,7 +47,8 @@ impl FailoverProgress {
 ///
 /// A replica is eligible unless it is creating, pending deletion or pending import. A former primary is
 /// eligible in any key state. A restored copy is not eligible unless its recorded primary is lost.
-/// All copies of a protected key await its deletion together, so that does not count.
+/// Neither a deletion nor an import counts for a protected key: all its copies await the deletion together, and a partner
+/// receives imported material only as the primary.
 pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
     let copy = key.multi_region.as_deref();
     if copy.is_some_and(|copy| state.copy_status(copy) == CopyStatus::Restored) {
@@ -55,7 +56,8 @@ pub(crate) fn is_eligible(state: &State, key: &Key) -> bool {
     }
     let had_it = copy.is_some_and(|copy| copy.role == Role::Primary);
     let creating = copy.is_none_or(|copy| copy.creating);
-    had_it || (!creating && (key.deletion.is_none() || key.owner().is_some()) && !key.awaits_import())
+    let is_pending = key.deletion.is_some() || key.awaits_import();
+    had_it || (!creating && (!is_pending || key.owner().is_some()))
 }
 
 /// Whether this copy may withdraw its yield to `other`, because both have yielded to each other and this

@@ -14,7 +14,7 @@ use crate::multi_region::keys::protection::{convert_as_restored, may_have_copies
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
-use crate::state::copies::current_failover;
+use crate::state::copies::{current_failover, lacks_material};
 use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,8 +51,8 @@ pub(crate) fn respond_to_claim(
     rule.mark_reached();
 
     if matches!(rule, ClaimRule::NotMultiRegion)
-        && claim.possession.is_some()
         && let Some(key) = state.key(name).filter(|key| may_have_copies(state, key))
+        && (claim.possession.is_some() || lacks_material(state, key))
     {
         convert_as_restored(state, region, key, changes);
     }

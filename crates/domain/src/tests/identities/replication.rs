@@ -92,6 +92,7 @@ fn accept_replica(region: &mut TestRegion) -> AcceptOutcome {
                 rotation_date: None,
                 rotation_kind: None,
                 material: material(1).wrapped,
+                imported: None,
             }],
             complete: true,
             known_materials: Vec::new(),

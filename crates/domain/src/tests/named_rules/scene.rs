@@ -384,6 +384,7 @@ impl Scene {
                 rotation_date: None,
                 rotation_kind: None,
                 material: material(1).wrapped,
+                imported: None,
             }],
             complete: shipped.complete,
             possession: shipped.possession,

@@ -216,6 +216,7 @@ impl World {
             rotation_date: None,
             rotation_kind: None,
             material,
+            imported: None,
         }]
     }
 
@@ -244,6 +245,7 @@ impl World {
                 incarnation,
                 revision: u64::MAX,
                 materials: materials.map(|m| m.material_id).collect(),
+                terms: Vec::new(),
             },
         };
         let proposal = self.proposal(victim, Command::AcceptShipment(Box::new(report)));

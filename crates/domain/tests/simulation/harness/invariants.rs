@@ -5,6 +5,7 @@ mod acknowledged_is_held;
 mod ciphertexts_decrypt;
 mod confirmed_changes_survive;
 mod deleted_stays_deleted;
+mod ended_imports_stay_ended;
 mod grants_follow_keys;
 mod identities_follow_home;
 mod imported_bytes;
@@ -90,6 +91,7 @@ impl Invariants {
                 Box::new(kmip_objects_are_safe::KmipObjectsAreSafe),
                 Box::new(protected_keys_are_safe::ProtectedKeysAreSafe::default()),
                 Box::new(grants_follow_keys::GrantsFollowKeys::default()),
+                Box::new(ended_imports_stay_ended::EndedImportsStayEnded::default()),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }

@@ -80,6 +80,14 @@ fn signed_text(signer: &[u8; 32], key: &KeyName, from: &Epoch, to: &Epoch) -> Ve
     text
 }
 
+/// Returns the binding of imported bytes, which travel as generated material does.
+fn as_generated(binding: &MaterialBinding) -> MaterialBinding {
+    MaterialBinding {
+        origin: KeyOrigin::AwsKms,
+        ..binding.clone()
+    }
+}
+
 /// The model's implementation of the cryptography between regions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ModelCrypto;
@@ -127,6 +135,30 @@ impl Reseal for ModelCrypto {
             return Err(ResealError("cannot decrypt the material".into()));
         }
         Ok(wrap(region, &ciphertext.secret))
+    }
+
+    fn seal_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        material: &Material,
+    ) -> Result<Ciphertext, ResealError> {
+        self.seal(region, peer, &as_generated(binding), material)
+    }
+
+    fn open_and_wrap_imported(
+        &self,
+        region: &Region,
+        peer: &PeerRegion,
+        binding: &MaterialBinding,
+        sealed: &Ciphertext,
+        commitment: &WrappedMaterial,
+    ) -> Result<WrappedMaterial, ResealError> {
+        if unwrap(&region.name, commitment) != Some(commit(&sealed.secret)) {
+            return Err(ResealError("the material does not match its commitment".into()));
+        }
+        self.open_and_wrap(region, peer, &as_generated(binding), sealed)
     }
 
     fn seal_secret(

@@ -5,7 +5,7 @@ use kms_domain::model::command::{
     CreateKey, CreateKeyFor, DeleteAlias, DisableLinkedKey, ProtectKeys, ProtectedAccount, SetAlias,
 };
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::{AliasName, KeyId};
+use kms_domain::vocabulary::{AliasName, KeyId, KeyOrigin};
 use kms_domain::{Command, KmsError, Reply};
 
 impl World {
@@ -31,6 +31,24 @@ impl World {
         let name = create.key.name;
         self.propose_now(here, Command::CreateKeyFor(Box::new(create)))
             .and(Ok(name))
+    }
+
+    /// Has `here` create a key without material, under the name of the region `owner`.
+    pub(crate) fn create_external_key(&mut self, here: usize, owner: usize) -> Result<KeyName, KmsError> {
+        let key = CreateKey {
+            origin: KeyOrigin::External,
+            material: None,
+            ..self.ordinary_key(here)
+        };
+        let name = key.name;
+
+        let command = if here == owner {
+            Command::CreateKey(Box::new(key))
+        } else {
+            let owner = self.regions[owner].name.clone();
+            Command::CreateKeyFor(Box::new(CreateKeyFor { owner, key }))
+        };
+        self.propose_now(here, command).and(Ok(name))
     }
 
     fn ordinary_key(&mut self, here: usize) -> CreateKey {

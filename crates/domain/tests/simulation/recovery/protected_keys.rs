@@ -261,7 +261,7 @@ fn delete_and_recover(world: &mut World) -> usize {
 }
 
 /// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
-fn run_seeds(mut workload: impl FnMut(&mut World)) {
+pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
     let mut coverage = Coverage::default();
     for seed in seeds() {
         let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
@@ -304,6 +304,11 @@ fn run_seeds(mut workload: impl FnMut(&mut World)) {
 }
 
 fn run_randomly(world: &mut World) {
+    run_randomly_with(world, |_, _| {});
+}
+
+/// Also runs `more` in a random region after each step.
+pub(super) fn run_randomly_with(world: &mut World, more: fn(&mut World, usize)) {
     world.network.quality = NetworkQuality::UNRELIABLE;
     for _ in 0..25 {
         for _ in 0..8 {
@@ -318,6 +323,7 @@ fn run_randomly(world: &mut World) {
         let [here, there] = [(); 2].map(|()| world.prng.below(world.regions.len()));
         world.lift_fence(here);
         world.change_grants(here, there);
+        more(world, here);
         let keys: Vec<_> = world.regions[here].state.keys().map(|key| key.name).collect();
         let alias = format!("alias/{there}").parse().unwrap();
         match (world.prng.below(24), world.prng.pick(&keys).copied()) {
@@ -377,7 +383,10 @@ pub(super) fn assert_protected(world: &World) {
         for here in world.sites() {
             let state = &world.regions[here].state;
             let copy = state.key(&key.name).unwrap();
-            assert_eq!((copy.state(), Linked::of(copy)), (own.state(), Linked::of(own)));
+            assert_eq!(Linked::of(copy), Linked::of(own));
+            assert!(
+                copy.state() == own.state() || (own.is_protected_import() && copy.enabled == own.enabled)
+            );
             assert!(state.visible_aliases(copy).eq(owner.aliases_of_key(&key.name)));
         }
     }

@@ -68,6 +68,7 @@ fn imported_record() -> Shipment<kms_domain::model::key::WrappedMaterial> {
         record.import = Some(SharedImport {
             pending: Some(other_material()),
             materials: BTreeSet::from([material_id(), other_material()]),
+            terms: Vec::new(),
         });
     }
     shipment
@@ -83,6 +84,7 @@ fn import_report() -> Shipment<kms_domain::model::key::WrappedMaterial> {
             incarnation: incarnation(),
             revision: 301,
             materials: vec![material_id(), other_material()],
+            terms: Vec::new(),
         },
     }
 }
@@ -152,6 +154,7 @@ pub(super) fn import_rows() -> Vec<(&'static str, Row)> {
         import: Some(Box::new(Import {
             pending: Some(other_material()),
             absent: BTreeSet::from([material_id()]),
+            terms: Vec::new(),
         })),
         multi_region: key_row().multi_region.map(|copy| {
             Box::new(MultiRegion {

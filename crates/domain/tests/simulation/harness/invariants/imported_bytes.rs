@@ -4,6 +4,9 @@
 //! - A peer's message removes them only together with their whole material row.
 //! - A key is usable only if it has the bytes of every material that is not pending.
 //! - A primary rotates only to material that was imported in every replica's region.
+//!
+//! A protected key differs: its owner receives bytes from a successor, a message can erase them, and it rotates without
+//! imports at its partners.
 
 use super::{AppliedEntry, Invariant, copy_in, is_deleted, key_changes};
 use crate::simulation::harness::model_crypto::{commit, unwrap};
@@ -68,6 +71,7 @@ impl ImportedBytes {
         let held = before.and_then(|row| unwrap(here, row.wrapped.as_ref()?));
         if held.is_none_or(|secret| Some(secret) != unwrap(here, wrapped))
             && !matches!(entry.proposal.command, Command::ImportKeyMaterial(_))
+            && entry.here.state.key(&after.key).and_then(|key| key.owner()) != Some(here)
         {
             return Err(format!("imported material appeared in {here} without an import"));
         }
@@ -91,7 +95,7 @@ impl ImportedBytes {
         let (Some(copy), Some(current)) = (&key.multi_region, key.current_material) else {
             return Ok(());
         };
-        if copy.role == Role::Replica {
+        if copy.role == Role::Replica || key.owner().is_some() {
             return Ok(());
         }
         for (name, replica) in copy.replicas.iter() {
@@ -121,7 +125,7 @@ fn check_removal(
         Command::AcceptShipment(_) | Command::NoteReceipt(_)
     );
     let bytes_only = before.wrapped.is_some() && after.is_some_and(|row| row.wrapped.is_none());
-    if by_message && bytes_only {
+    if by_message && bytes_only && before.key.key_id.is_multi_region() {
         return Err(format!(
             "a peer's message deleted the imported bytes of {:?}",
             change.key
