@@ -98,7 +98,7 @@ impl State {
     ) -> impl Iterator<Item = KeyId> {
         let shared = self.multi_region_key_ids(account, after).filter(move |&key_id| {
             self.key(&KeyName { account, key_id })
-                .is_some_and(|key| has_copy_in(key, region))
+                .is_some_and(|key| may_have_copy_in(key, region))
         });
 
         self.protected_key_ids(region, account, after).merge(shared)
@@ -136,7 +136,7 @@ impl State {
                     let is_in_use = self.names_key_without_copy(region, account, &row.alias);
                     return is_in_use.then(|| Alias::without_key(row));
                 };
-                let is_unlinked = has_copy_in(key, region) && key.link_in_force().is_none();
+                let is_unlinked = may_have_copy_in(key, region) && key.link_in_force().is_none();
                 is_unlinked.then(|| Alias::without_row(key, &row.alias))
             });
 
@@ -162,7 +162,7 @@ impl State {
     fn linked_copy(&self, region: &RegionName, account: AccountId, key_id: KeyId) -> Option<&Key> {
         let key: &Key = self.key(&KeyName { account, key_id })?;
         let is_linked = key_id.is_multi_region() && key.link_in_force().is_some();
-        (is_linked && has_copy_in(key, region)).then_some(key)
+        (is_linked && may_have_copy_in(key, region)).then_some(key)
     }
 
     /// The last incarnation of each present or former council member.
@@ -211,7 +211,9 @@ impl Resolution {
     }
 }
 
-fn has_copy_in(key: &Key, region: &RegionName) -> bool {
+/// Whether `region` has a copy of the key, or was asked to create one. Unlike a stand-in's check before it uses a key,
+/// this counts a replica that is not acknowledged yet, so that its aliases stay taken.
+fn may_have_copy_in(key: &Key, region: &RegionName) -> bool {
     key.multi_region
         .as_deref()
         .is_some_and(|copy| is_known_to_hold(copy, region))
