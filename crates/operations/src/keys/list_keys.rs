@@ -5,7 +5,6 @@ mod search;
 mod visible;
 
 use itertools::Either;
-use kms_domain::KmsError;
 use kms_domain::state::Direction;
 use kms_domain::vocabulary::{KeyArn, KeyId};
 use kms_platform::errors::OperationError;
@@ -30,18 +29,11 @@ pub(crate) async fn list_keys(
     }
     let own_keys = request.resource_owners.is_empty() || request.resource_owners.iter().any(|o| o == "SELF");
 
+    service.check_lists_here(call)?;
     if request.search.is_some() {
-        if let Some(addressed) = &call.context.addressed_region {
-            return Err(KmsError::DependencyTimeout(format!(
-                "{} is standing in for {addressed} and cannot search its keys. List them without Search.",
-                service.region
-            ))
-            .into());
-        }
         return Box::pin(search::search_keys(service, call, request, own_keys)).await;
     }
 
-    service.check_lists_here(call)?;
     let listing = Listing::new("ListKeys", account, request.limit, 100, 1_000)?;
     let after: Option<KeyId> = service.position(&listing, request.marker.as_deref())?;
     service

@@ -168,6 +168,7 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
     let names = ["imported", "late", "moved", "new", "old", "shared", "unprotected"];
     let expected = names.map(|name| format!("arn:aws:kms:{LOST}:{ACCOUNT}:alias/{name}"));
     assert_eq!(aliases, BTreeSet::from(expected));
+    Box::pin(search_keys(&sites, &keys, &new.arn)).await?;
     sites
         .expect(PARTNER, "Encrypt", encrypt("alias/new"), &own)
         .await?;
@@ -196,6 +197,31 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
         .await?;
     sites.assert_two_copies([OWNER, STAND_IN], &[old, new]).await?;
     sites.cluster.passed();
+    Ok(())
+}
+
+/// The console's search finds the same `keys` as a plain listing, and not the successor's own `alias/new`.
+async fn search_keys(sites: &Sites, keys: &BTreeSet<String>, new: &str) -> anyhow::Result<()> {
+    let all = sites.call(STAND_IN, "ListKeys", json!({"Search": {}})).await?;
+    let entries = all["Keys"].as_array().context("no list")?;
+    let described = entries
+        .iter()
+        .filter_map(|entry| entry["Details"]["KeyMetadata"]["Arn"].as_str());
+    assert_eq!(
+        described.map(str::to_owned).collect::<BTreeSet<_>>(),
+        *keys,
+        "{all}"
+    );
+
+    let found = sites
+        .call(STAND_IN, "ListKeys", json!({"Search": {"Text": "new"}}))
+        .await?;
+    assert_eq!(found["Total"], 1, "{found}");
+    assert_eq!(found["Keys"][0]["KeyArn"], new);
+    assert_eq!(
+        found["Keys"][0]["Details"]["Aliases"],
+        json!(["alias/moved", "alias/new"])
+    );
     Ok(())
 }
 

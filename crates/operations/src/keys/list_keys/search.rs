@@ -55,7 +55,8 @@ pub(super) async fn search_keys(
         total: 0,
         nearest: BTreeMap::new(),
     };
-    let is_indexed = own_keys && query.follows_alias_index();
+    // The index has only this site's own aliases.
+    let is_indexed = own_keys && query.follows_alias_index() && call.context.addressed_region.is_none();
     if own_keys && !is_indexed {
         let allowed = service.read(call, |authorizer| authorizer.account()).await?;
         scan.run(service, allowed.state(), call).await?;
@@ -65,7 +66,8 @@ pub(super) async fn search_keys(
     service
         .read(call, |authorizer| {
             let allowed = authorizer.account()?;
-            let region = region_of(allowed.state())?;
+            let own = region_of(allowed.state())?;
+            let region = authorizer.managed_region()?.unwrap_or(own);
             let viewer = Viewer::new(allowed.state(), call);
 
             let (found, total) = if is_indexed {
@@ -95,6 +97,7 @@ pub(super) async fn search_keys(
             )?;
 
             let partners = allowed.state().partners_of(account).into_iter().flatten();
+            let holders = partners.chain([own]).filter(|holder| *holder != region);
             Ok(v1::ListKeysResponse {
                 truncated: page.next_marker.is_some(),
                 keys: page.entries,
@@ -102,7 +105,7 @@ pub(super) async fn search_keys(
                 total: Some(i32::try_from(total).unwrap_or(i32::MAX)),
                 aliases_hidden: Some(!viewer.sees_aliases()),
                 new_key_copies: Some(v1::PartnerCopies {
-                    regions: partners.map(ToString::to_string).collect(),
+                    regions: holders.map(ToString::to_string).collect(),
                 }),
             })
         })
@@ -152,11 +155,13 @@ impl Scan<'_> {
         let began = Instant::now();
         let examined = self.examined;
         let viewer = Viewer::new(state, call);
-        let ids = if self.query.wants_service_keys() {
-            let all = state.service_key_ids_of(call.account()).into_iter();
-            Either::Left(all.filter(|id| Some(*id) > examined))
-        } else {
-            Either::Right(state.key_ids_of(call.account(), examined, Direction::Ascending))
+        let ids: Box<dyn Iterator<Item = KeyId> + '_> = match &call.context.addressed_region {
+            Some(managed) => Box::new(state.key_ids_in(managed, call.account(), examined)),
+            None if self.query.wants_service_keys() => {
+                let all = state.service_key_ids_of(call.account()).into_iter();
+                Box::new(all.filter(move |id| Some(*id) > examined))
+            }
+            None => Box::new(state.key_ids_of(call.account(), examined, Direction::Ascending)),
         };
         for id in ids {
             if let Some(position) = self.query.position_if_matching(&viewer, id) {

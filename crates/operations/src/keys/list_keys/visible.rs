@@ -7,7 +7,7 @@ use kms_domain::key_states::KeyState;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::state::Direction;
 use kms_domain::vocabulary::tags::Tags;
-use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
+use kms_domain::vocabulary::{AliasName, KeyArn, KeyId, KeyReference, RegionName};
 use kms_domain::{Operation, Resolved, State};
 use kms_proto::kms::v1;
 use kms_service::Call;
@@ -77,11 +77,16 @@ impl<'a> Viewer<'a> {
             viewer: self,
             resolved: self
                 .state
-                .resolve(self.call.account(), &KeyReference::KeyId(id))
+                .resolve_for(self.call.account(), &KeyReference::KeyId(id), self.addressed())
                 .ok()?
                 .for_scan(),
             may_describe: OnceCell::new(),
         })
+    }
+
+    /// The region whose keys the caller lists, if this site manages it as a successor.
+    fn addressed(&self) -> Option<&RegionName> {
+        self.call.context.addressed_region.as_ref()
     }
 
     /// Unlike the call's authorizer, this keeps the decision out of the audit record, which could not hold one
@@ -118,9 +123,25 @@ impl VisibleKey<'_> {
         }
         self.viewer
             .state
-            .aliases_of_key(&self.resolved.key.name)
+            .visible_aliases(&self.resolved.key)
+            .filter(|alias| self.has_alias_where_addressed(alias))
             .map(AliasName::as_str)
             .collect()
+    }
+
+    /// A multi-Region key can have aliases here that it lacks in the addressed region.
+    fn has_alias_where_addressed(&self, alias: &AliasName) -> bool {
+        let Some(addressed) = self.viewer.addressed() else {
+            return true;
+        };
+        let state = self.viewer.state;
+        let key = &self.resolved.key;
+
+        key.link_in_force()
+            .is_some_and(|link| link.aliases.contains(alias))
+            || state
+                .alias(key.name.account, alias)
+                .is_some_and(|row| state.has_same_alias(addressed, row))
     }
 
     /// Returns the key's row, for the properties that DescribeKey shows.
@@ -147,10 +168,19 @@ impl VisibleKey<'_> {
     }
 
     pub(super) fn details(&self) -> v1::KeyDetails {
+        let arn = KeyArn {
+            region: self
+                .viewer
+                .addressed()
+                .unwrap_or(&self.resolved.arn.region)
+                .clone(),
+            ..self.resolved.arn
+        };
+
         v1::KeyDetails {
             key_metadata: self
                 .described()
-                .map(|key| key_metadata(self.viewer.state, key, &self.resolved.arn)),
+                .map(|key| key_metadata(self.viewer.state, key, &arn)),
             aliases: self.aliases().into_iter().map(str::to_owned).collect(),
         }
     }
