@@ -3,12 +3,14 @@
 //! Such a call is authorized as a direct call on this region's copy of the key, and the addressed region's
 //! blocks apply too. These rules only translate ARNs, reject further keys and replace errors.
 
+mod error_text;
 mod route;
 
 pub use route::{BLOCK_ADVICE, Route, manages_linked_key, not_served, with_alternatives};
 
 use crate::audit::HeldRecords;
 use crate::{Call, Service};
+use error_text::in_addressed_region;
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::feature_level::{MANAGEMENT_LEVEL, SHARED_GRANTS_LEVEL};
 use kms_domain::model::error::StateProblem;
@@ -294,7 +296,7 @@ impl Service {
             return error;
         };
         if !depends_on_region(&error) || has_replaced(&self.node.view().state, addressed) {
-            return error;
+            return in_addressed_region(error, &self.region, addressed);
         }
 
         if let OperationError::Kms(KmsError::InvalidState(arn, StateProblem::PendingImport)) = &error

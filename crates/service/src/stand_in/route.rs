@@ -3,6 +3,7 @@
 //!
 //! `docs/guides/one-endpoint.md` has the resulting table.
 
+use super::error_text::in_addressed_region;
 use super::has_replaced;
 use crate::{CallAction, Service};
 use kms_authz::{Context, stand_in_serves};
@@ -124,7 +125,7 @@ impl Service {
         if is_uncertain {
             self.unmanaged(addressed, operation)
         } else {
-            error
+            in_addressed_region(error, &self.region, addressed)
         }
     }
 

@@ -58,6 +58,7 @@ pub(super) async fn import_at_the_successor(sites: &Sites, key: &ImportedKey) ->
     let other = sites.import(STAND_IN, &key.arn, &[8; 32]).await;
     let refusal = format!("{other:?}");
     assert!(refusal.contains("IncorrectKeyMaterialException"), "{refusal}");
+    assert!(refusal.contains(&key.arn), "{refusal}");
 
     sites.import(STAND_IN, &key.arn, &MATERIAL).await?;
     let decrypted = sites.call(STAND_IN, "Decrypt", key.decrypt.clone()).await?;
