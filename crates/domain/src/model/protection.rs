@@ -1,7 +1,7 @@
 //! Protected accounts, whose ordinary keys have linked copies in other regions. See docs/internals/replication.md.
 
 use super::command::CreateKey;
-use super::key::{Alias, Deletion, Key, KeyName};
+use super::key::{Alias, Deletion, Key, KeyName, Material};
 use super::peer_aliases::PeerAlias;
 use crate::vocabulary::{AccountId, AliasName, KeyOrigin, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -83,6 +83,12 @@ impl Key {
     /// Whether this is a protected key with origin EXTERNAL.
     pub fn is_protected_import(&self) -> bool {
         self.origin == KeyOrigin::External && self.owner().is_some()
+    }
+
+    /// Whether a pending material must keep its row when it is deleted, because a failover has rolled back the rotation
+    /// to it. The ciphertexts under it decrypt again only if a later import gets the same id.
+    pub(crate) fn has_used(&self, pending: &Material) -> bool {
+        self.is_protected_import() && pending.rotation_date.is_some()
     }
 
     /// Whether the end of its waiting period deletes this copy. Of a protected key, only the owner's primary knows that

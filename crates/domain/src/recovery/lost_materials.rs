@@ -9,7 +9,8 @@ use crate::multi_region::keys::materials::{
 };
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::keys::count_authz_change;
-use crate::state::copies::lacks_material;
+use crate::rules::materials::{import_of, material_after};
+use crate::state::copies::{lacks_material, wants_lost_material};
 use crate::{Changes, State};
 use std::sync::Arc;
 
@@ -24,7 +25,13 @@ pub(crate) fn add_lost_materials(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     let mut key = held.clone();
-    add_materials(state, changes, &mut key, shipped, view);
+    if held.is_protected_import() && !lacks_material(state, held) {
+        add_lost_imports(state, view, shipped, &mut key, changes);
+        count_authz_change(held, &mut key);
+    } else {
+        add_materials(state, changes, &mut key, shipped, view);
+    }
+
     if lacks_material(state, held) && missing_material(state, view, shipped).is_none() {
         key.current_material = view.record.current_material;
         follow_import(state, changes, &mut key, view.record);
@@ -40,5 +47,33 @@ pub(crate) fn add_lost_materials(
             .multi_region
             .as_deref()
             .map_or_else(|| view.record.stamp.clone(), MultiRegion::stamp),
+    }
+}
+
+/// Stores the imported materials that only the sender's copy of a protected key has used. The key then needs their bytes.
+fn add_lost_imports(
+    state: &State,
+    view: &RecordView<'_>,
+    shipped: &ShippedMaterials<'_>,
+    key: &mut Key,
+    changes: &mut Changes,
+) {
+    let unused = view.record.import.as_ref().and_then(|import| import.pending);
+    let mut wanted = shipped.materials.to_vec();
+    wanted.retain(|brought| {
+        Some(brought.material_id) != unused && wants_lost_material(state, key, &brought.material_id)
+    });
+
+    let lost = ShippedMaterials {
+        materials: &wanted,
+        ..*shipped
+    };
+    add_materials(state, changes, key, &lost, view);
+
+    for brought in &wanted {
+        let stored = material_after(state, changes, &key.name, &brought.material_id);
+        if stored.is_some_and(|material| material.wrapped.is_none()) {
+            import_of(key).absent.insert(brought.material_id);
+        }
     }
 }

@@ -5,7 +5,7 @@ use crate::feature_level::{DELETION_NOTICES_LEVEL, REFORM_COUNCIL_LEVEL};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::FailoverProgress;
-use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, RegionName};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
 
 impl State {
     /// Whether a resolution has ended the copy's epoch, or the epoch that it offered in a handover.
@@ -87,6 +87,18 @@ pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordS
 /// has no material at all: it would receive only commitments, which would put it into PendingImport.
 pub(crate) fn accepts_lost_materials(state: &State, key: &Key) -> bool {
     key.origin != KeyOrigin::External || lacks_material(state, key)
+}
+
+/// Whether this copy would store a material that a returning region has.
+///
+/// The primary of a protected key also stores a commitment, because the returning region may be the only one that knows
+/// which id its ciphertexts have. It does not if it has a term for that material, and has thus removed it as unused.
+pub(crate) fn wants_lost_material(state: &State, key: &Key, id: &MaterialId) -> bool {
+    let wants_commitment = || {
+        let has_term = key.import_terms().iter().any(|term| term.material_id == *id);
+        key.is_protected_import() && state.has_role(key) && !has_term
+    };
+    state.material(&key.name, id).is_none() && (accepts_lost_materials(state, key) || wants_commitment())
 }
 
 /// Whether this copy has no material, because it predates the first import into its key. Always false below

@@ -49,7 +49,7 @@ pub(crate) fn delete_materials(
         }
 
         let is_pending = key.imported_pending() == Some(*id);
-        if is_pending && drops_row {
+        if is_pending && drops_row && !key.has_used(&material) {
             remove_material(changes, &material);
             import_of(&mut key).pending = None;
             shared = true;

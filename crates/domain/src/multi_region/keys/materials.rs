@@ -87,7 +87,9 @@ pub(crate) fn follow_import(
     };
 
     let waited = key.imported_pending().filter(|id| !import.materials.contains(id));
-    let dropped = waited.and_then(|id| state.material(&key.name, &id));
+    let dropped = waited
+        .and_then(|id| state.material(&key.name, &id))
+        .filter(|material| !key.has_used(material));
     if let Some(material) = dropped {
         remove_material(changes, material);
     }
@@ -115,6 +117,7 @@ pub(crate) fn follow_import(
 }
 
 /// Updates the rotation date and kind of stored materials, which may have arrived before they became current.
+/// A protected key's imported material never loses its date, on which [`Key::has_used`] depends.
 pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName, view: &RecordView<'_>) {
     let record = view.record;
     let current = record.current_material.map(|material_id| KnownMaterial {
@@ -126,6 +129,11 @@ pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName
         let Some(held) = material_after(state, changes, key, &known.material_id) else {
             continue;
         };
+        let is_protected_import = record.import.is_some() && record.owner().is_some();
+        if is_protected_import && known.rotation_date.is_none() {
+            continue;
+        }
+
         let dated = Material {
             rotation_date: known.rotation_date,
             rotation_kind: known.rotation_kind,

@@ -211,6 +211,10 @@ fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<
         .and_then(|copy| copy.replicas.get(peer));
     let is_unsure =
         key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());
+    // The receiver of an orphan's record takes a term without a commitment for a material that was removed.
+    let is_orphan = key.multi_region.iter().any(|copy| state.is_orphan(copy));
+    let is_unsure = is_unsure || (is_orphan && key.is_protected_import());
+
     let missing: Vec<&Arc<Material>> = state
         .materials_of(key.name, 0)
         .filter(|material| {

@@ -165,10 +165,12 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
         };
     }
 
-    if accepts_lost_materials(state, key)
-        && must_send_materials_first(state, view, copy)
-        && has_unlisted_material(state, view)
-    {
+    let has_lost_material = if accepts_lost_materials(state, key) {
+        has_unlisted_material(state, view)
+    } else {
+        has_unknown_import(state, view, key)
+    };
+    if has_lost_material && must_send_materials_first(state, view, copy) {
         return RecordRule::PrimaryLacksMaterials;
     }
 
@@ -317,7 +319,8 @@ fn merges_lost_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: 
             state.has_role(key) && (proves_copy || copy.replicas.contains_key(view.from))
         }
     };
-    collects && view.is_of_lost_region(state) && accepts_lost_materials(state, key)
+    let accepts = accepts_lost_materials(state, key) || (key.is_protected_import() && state.has_role(key));
+    collects && view.is_of_lost_region(state) && accepts
 }
 
 /// Whether this copy stores the materials of a record from the other side of a split brain.
@@ -335,6 +338,23 @@ fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
     state
         .materials_of(view.key, 0)
         .any(|held| !is_listed(held.material_id))
+}
+
+/// Whether a protected key has used an imported material here of which the record's primary has never heard.
+fn has_unknown_import(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
+    let Some(import) = &view.record.import else {
+        return false;
+    };
+    let is_unknown = |id: MaterialId| {
+        let has_term = import.terms.iter().any(|term| term.material_id == id);
+        !has_term && !import.materials.contains(&id) && key.imported_pending() != Some(id)
+    };
+
+    key.is_protected_import()
+        && !view.is_of_lost_region(state)
+        && state
+            .materials_of(key.name, 0)
+            .any(|held| is_unknown(held.material_id))
 }
 
 /// Whether this copy must send its materials to the new primary before it follows. A former primary may have

@@ -14,7 +14,9 @@ use crate::model::recovery::Claim;
 use crate::model::rows::Region;
 use crate::multi_region::keys::epoch_chain::{has_revoked_record, links};
 use crate::named_rules::named_rules;
-use crate::state::copies::{accepts_lost_materials, has_newer_record, is_known_to_hold, lacks_material};
+use crate::state::copies::{
+    accepts_lost_materials, has_newer_record, is_known_to_hold, lacks_material, wants_lost_material,
+};
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Incarnation, MaterialId, RegionName};
 
@@ -333,8 +335,8 @@ impl ClaimCase<'_> {
 
     /// Whether the claim lists a material that this copy lacks and would store.
     fn claimant_has_new_materials(&self) -> bool {
-        let is_new = |id: &MaterialId| self.state.material(&self.held.name, id).is_none();
-        accepts_lost_materials(self.state, self.held) && self.claim.materials.iter().any(is_new)
+        let is_wanted = |id: &MaterialId| wants_lost_material(self.state, self.held, id);
+        self.claim.materials.iter().any(is_wanted)
     }
 
     /// Whether this copy has a newer record than the claimant, or a material that the claimant lacks. A

@@ -239,6 +239,60 @@ fn successors_import_outlasts_the_expiry_that_it_knew() {
 }
 
 #[test]
+fn material_that_only_a_lost_successor_used_reaches_the_owner() {
+    let (mut world, key, _) = imported(None);
+    promote(&mut world, OWNER, [1, 2]);
+    for secret in [SECRET, b"the next material".as_slice()] {
+        import(&mut world, PARTNER, key, secret, None).unwrap();
+    }
+    world
+        .propose_now(PARTNER, Command::RotateToImportedMaterial(key))
+        .unwrap();
+    let used = world.regions[PARTNER]
+        .state
+        .key(&key)
+        .unwrap()
+        .current_material
+        .unwrap();
+
+    world.regions[OWNER].cut_off = false;
+    promote(&mut world, PARTNER, [0, 2]);
+    fail_back(&mut world);
+
+    let material = world.regions[OWNER].state.material(&key, &used);
+    assert!(material.is_some_and(|material| material.wrapped.is_some()));
+    assert_eq!(states(&world, &key)[OWNER], Some(Enabled));
+}
+
+#[test]
+fn material_of_a_rolled_back_rotation_can_be_imported_again() {
+    let (mut world, key, _) = imported(None);
+    import(&mut world, OWNER, key, b"the next material", None).unwrap();
+    world.converge();
+    promote(&mut world, OWNER, [1, 2]);
+    world
+        .propose_now(OWNER, Command::RotateToImportedMaterial(key))
+        .unwrap();
+    let used = world.regions[OWNER].state.key(&key).unwrap().current_material;
+    fail_back(&mut world);
+
+    let delete = DeleteImportedKeyMaterial {
+        key,
+        material_id: used,
+    };
+    world
+        .propose_now(OWNER, Command::DeleteImportedKeyMaterial(delete))
+        .unwrap();
+    let reply = import(&mut world, OWNER, key, b"the next material", None).unwrap();
+    assert_eq!(
+        reply,
+        Reply::KeyMaterialImported {
+            material_id: used.unwrap()
+        }
+    );
+}
+
+#[test]
 fn imported_keys_keep_the_invariants_and_converge() {
     run_seeds(|world| run_randomly_with(world, change_imports));
 }

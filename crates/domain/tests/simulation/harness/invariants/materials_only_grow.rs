@@ -30,7 +30,8 @@ impl Invariant for MaterialsOnlyGrow {
                 // restored region may have forgotten it.
                 let was_current = self.ever_current.contains(&(*key, *id))
                     && !has_split_brain(entry.regions)
-                    && !entry.here.restored;
+                    && !entry.here.restored
+                    && !has_missed_rotation(entry, key, change.before.as_ref());
                 let may_go = matches!(&change.before, Some(Row::Material(before)) if before.imported.is_some())
                     && !was_current;
                 if entry.here.state.key(key).is_some() && !may_go {
@@ -68,4 +69,11 @@ impl Invariant for MaterialsOnlyGrow {
         }
         Ok(())
     }
+}
+
+/// Whether a failover has kept this copy of a protected key from learning that the material was current. The site that
+/// rotated to it keeps its row.
+fn has_missed_rotation(entry: &AppliedEntry<'_>, key: &KeyName, removed: Option<&Row>) -> bool {
+    let is_undated = matches!(removed, Some(Row::Material(material)) if material.rotation_date.is_none());
+    is_undated && !key.key_id.is_multi_region() && entry.here.state.generation() > 0
 }
