@@ -11,7 +11,7 @@ use crate::{Changes, State};
 /// Why material is deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// A caller asks for it. All copies of a protected key delete the material too.
+    /// A caller has requested the deletion. All copies of a protected key delete the material too.
     Request,
     /// It has expired here. Another site may have extended it meanwhile, so each copy follows its own clock.
     Expiry,

@@ -340,7 +340,7 @@ fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
         .any(|held| !is_listed(held.material_id))
 }
 
-/// Whether a protected key has used an imported material here of which the record's primary has never heard.
+/// Whether this copy of a protected key has used an imported material that the record's primary does not know.
 fn has_unknown_import(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
     let Some(import) = &view.record.import else {
         return false;
