@@ -26,6 +26,7 @@ async fn luks_disk_unlocks_only_while_its_user_may_decrypt() -> anyhow::Result<(
     let cluster = start_cluster("luks", &[HOME]).await?;
     let page = include_str!("../../../docs/guides/luks.md")
         .replace("open /dev/vdb data", "open /dev/vdb --test-passphrase")
+        .replace("luksAddKey", "luksAddKey --key-file recovery.txt")
         .replace("/dev/vdb", "disk.img")
         .replace("cryptsetup ", &format!("{} ", cryptsetup.display()))
         .replace("kms.us-east-1.internal:7101", "localhost:1");
