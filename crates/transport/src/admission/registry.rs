@@ -25,9 +25,9 @@ enum Stage {
     Silent,
     /// The connection waits for a slot.
     Queued,
-    /// It has a slot, and its handshake or first request is arriving.
+    /// It has a slot, and the node needs more of its handshake or first request.
     Opening,
-    /// The node owes the client a response.
+    /// The node is handling a request, and is not waiting for its body.
     Working,
     /// A request has been answered without authentication. Nothing that the client sends now protects it, or it
     /// could hold its slot with a stream of invalid requests.
@@ -168,10 +168,19 @@ impl<S: Evictable> Registry<S> {
         self.update(number, |entry| entry.grace = grace);
     }
 
-    /// Records that a request has arrived completely.
-    pub(super) fn request_received(&mut self, number: u64) {
+    /// Records that a request's headers, or a part of its body, have reached the handler.
+    pub(super) fn request_received(&mut self, number: u64, now: Instant) {
         if self.stage(number) == Some(Stage::Opening) {
+            self.stop_waiting(number, now);
             self.advance(number, Stage::Working);
+        }
+    }
+
+    /// Records that the handler needs more of a request's body.
+    pub(super) fn body_awaited(&mut self, number: u64, now: Instant) {
+        if self.stage(number) == Some(Stage::Working) {
+            self.advance(number, Stage::Opening);
+            self.start_waiting(number, now);
         }
     }
 

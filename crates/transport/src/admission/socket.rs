@@ -101,9 +101,18 @@ impl Ticket {
         self.is_kept.store(true, Ordering::Relaxed);
     }
 
-    /// Protects the connection until its first response, because a request has arrived completely.
+    /// Protects the connection while the handler works on what has arrived of a request.
     pub(crate) fn request_received(&self) {
-        self.admission.registry().request_received(self.number);
+        self.admission
+            .registry()
+            .request_received(self.number, Instant::now());
+    }
+
+    /// Ends that protection, because the handler needs more of the request's body.
+    pub(crate) fn body_awaited(&self) {
+        self.admission
+            .registry()
+            .body_awaited(self.number, Instant::now());
     }
 
     /// Records a response. Returns false if the server must then close the connection gracefully, so that the

@@ -151,7 +151,7 @@ impl Protocols {
         };
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(stream), service));
 
-        // `FuturesUnordered` polls this future only when it has been woken, instead of once for every packet.
+        // `FuturesUnordered` polls this future only when it has been woken, instead of once forevery packet.
         let mut interruption = FuturesUnordered::from_iter([async {
             tokio::select! {
                 () = shared.ticket.evicted() => Interruption::Immediate,
@@ -172,6 +172,7 @@ impl Protocols {
         connection.as_mut().graceful_shutdown();
         tokio::select! {
             _ = connection => {}
+            () = shared.ticket.evicted() => {}
             () = activity.quiet_for(SHUTDOWN_GRACE) => {}
         }
     }
@@ -187,7 +188,7 @@ struct Shared<A> {
 }
 
 /// A request that has no response yet. A cancelled one counts as unauthenticated, or a client could protect its
-/// connection for ever by resetting each HTTP/2 stream before its response.
+/// connection forever by resetting each HTTP/2 stream before its response.
 struct Exchange<A> {
     shared: Arc<Shared<A>>,
     is_answered: bool,

@@ -1,4 +1,4 @@
-//! The body of a request, whose end shows that the client has done its part.
+//! The body of a request, which shows whether the handler is waiting for the client.
 
 use crate::admission::Ticket;
 use bytes::Bytes;
@@ -6,29 +6,22 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-/// The body of a request. Once it has been read, the connection is not evicted before its first response.
+/// The body of a request. Only the time in which the handler waits for it uses up the client's grace.
 pub struct RequestBody {
     body: Incoming,
-    /// The ticket to notify at the end of the body, unless the connection is protected already.
+    /// The ticket to notify, unless the connection is protected already.
     ticket: Option<Arc<Ticket>>,
 }
 
 impl RequestBody {
     pub(super) fn new(body: Incoming, ticket: &Arc<Ticket>) -> Self {
         let ticket = (!ticket.is_kept()).then(|| Arc::clone(ticket));
-        let mut this = Self { body, ticket };
-        if this.body.is_end_stream() {
-            this.report_end();
-        }
-        this
-    }
-
-    fn report_end(&mut self) {
-        if let Some(ticket) = self.ticket.take() {
+        if let Some(ticket) = &ticket {
             ticket.request_received();
         }
+        Self { body, ticket }
     }
 }
 
@@ -40,11 +33,13 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if frame.is_none() || self.body.is_end_stream() {
-            self.report_end();
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        match &self.ticket {
+            Some(ticket) if frame.is_pending() => ticket.body_awaited(),
+            Some(ticket) => ticket.request_received(),
+            None => {}
         }
-        Poll::Ready(frame)
+        frame
     }
 
     fn is_end_stream(&self) -> bool {

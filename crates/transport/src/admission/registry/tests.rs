@@ -63,7 +63,7 @@ impl Node {
     /// Returns an authenticated client, and whether it may keep its connection.
     fn caller(&mut self) -> (Rc<Client>, bool) {
         let client = self.opening();
-        self.registry.request_received(client.number.get());
+        self.registry.request_received(client.number.get(), self.now);
         let may_stay = self.registry.answered_caller(client.number.get());
         (client, may_stay)
     }
@@ -173,7 +173,7 @@ fn request_is_protected_until_an_anonymous_response() {
     node.enqueue();
 
     // The server reads during a request, to notice a client that leaves.
-    node.registry.request_received(number);
+    node.registry.request_received(number, node.now);
     node.registry.start_waiting(number, node.now);
     assert_eq!(node.sweep_after(HOUR), 0);
 
@@ -181,8 +181,24 @@ fn request_is_protected_until_an_anonymous_response() {
     node.registry.answered_anonymously(number, node.now);
     client.has_unread_bytes.set(true);
     node.registry.stop_waiting(number, node.now);
-    node.registry.request_received(number);
+    node.registry.request_received(number, node.now);
     assert_eq!(node.sweep_after(2 * SECOND), 1);
+}
+
+#[test]
+fn slow_body_uses_up_the_grace_but_a_slow_handler_does_not() {
+    let mut node = Node::new(1, 1);
+    let number = node.opening().number.get();
+    node.enqueue();
+
+    node.registry.request_received(number, node.now);
+    assert_eq!(node.sweep_after(HOUR), 0);
+
+    node.registry.body_awaited(number, node.now);
+    assert_eq!(node.sweep_after(SECOND), 0);
+    node.registry.request_received(number, node.now);
+    node.registry.body_awaited(number, node.now);
+    assert_eq!(node.sweep_after(SECOND), 1);
 }
 
 #[test]

@@ -22,7 +22,7 @@ use tokio_rustls::TlsConnector;
 
 const POST: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 2\r\n\r\nhi";
 
-/// Echoes the request body, after `may_answer` is notified if it is set.
+/// Reads and echoes the request body, after `may_answer` is notified if it is set.
 struct Echo {
     arrived: Arc<Notify>,
     may_answer: Option<Arc<Notify>>,
@@ -30,11 +30,11 @@ struct Echo {
 
 impl RequestHandler for Echo {
     async fn handle(&self, request: Request<RequestBody>, _: SocketAddr) -> HandledRequest {
-        let body = request.into_body().collect().await.unwrap().to_bytes();
         self.arrived.notify_one();
         if let Some(may_answer) = &self.may_answer {
             may_answer.notified().await;
         }
+        let body = request.into_body().collect().await.unwrap().to_bytes();
         HandledRequest {
             response: Response::new(Full::new(body)),
             is_authenticated: true,
@@ -249,6 +249,27 @@ async fn callers_beyond_the_limit_are_answered_in_turn() {
     drop(current);
     read_response(&mut next).await;
     post(&mut kept).await;
+}
+
+#[tokio::test]
+async fn caller_is_not_evicted_while_the_handler_is_slow() {
+    let capacity = Capacity {
+        grace: Duration::from_millis(1),
+        ..Capacity::new(1, 1)
+    };
+    let may_answer = Arc::new(Notify::new());
+    let serving = serve_with(capacity, &long_timeouts(), None, Some(Arc::clone(&may_answer))).await;
+    let mut first = TcpStream::connect(serving.address).await.unwrap();
+    first.write_all(POST).await.unwrap();
+    timeout(LONG_WAIT, serving.arrived.notified()).await.unwrap();
+
+    // The listener looks for a slot for this connection several times.
+    let mut queued = TcpStream::connect(serving.address).await.unwrap();
+    queued.write_all(POST).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(300)).await;
+
+    may_answer.notify_one();
+    read_response(&mut first).await;
 }
 
 #[tokio::test]
