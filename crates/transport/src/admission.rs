@@ -55,7 +55,9 @@ pub struct Capacity {
     pub slots: usize,
     /// The number of further connections, which are silent or queued for a slot.
     pub waiting: usize,
-    /// How long an unauthenticated client may keep the node waiting before it can lose its slot.
+    /// How long an unauthenticated client may keep the node waiting before it can lose its slot. It is
+    /// shorter while the listener is full. With zero, a full listener never refuses a new connection, and evicts
+    /// the oldest request in progress if it must.
     pub grace: Duration,
 }
 

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 /// A probe must never wait, and sends its request at once. A further connection therefore evicts the one that has
-/// been idle for longest, without any grace.
+/// been idle for longest, or else the oldest.
 const CAPACITY: Capacity = Capacity {
     slots: 64,
     waiting: 0,

@@ -9,6 +9,10 @@ use tokio::time::Instant;
 /// still answers everyone. Each turn costs a handshake, so a larger share would lower the rate of a full node.
 const ROTATING_ONE_IN: usize = 32;
 
+/// A listener that can hold no more connections divides the grace by this. Otherwise, clients that send one byte
+/// and stall could fill it, and have every new connection refused.
+const GRACE_DIVISOR_WHEN_FULL: u32 = 8;
+
 /// The socket of a connection.
 pub(super) trait Evictable {
     /// Returns whether the client has sent bytes that the node has not read yet.
@@ -86,13 +90,17 @@ impl<S: Evictable> Registry<S> {
         self.queued
     }
 
-    /// Adds a new connection and returns its number. If the listener is full, this evicts the connection that
-    /// has been evictable for longest, or returns `None` if there is none.
+    /// Adds a new connection and returns its number. Returns `None` if the listener is full and no connection can
+    /// be evicted.
     pub(super) fn register(&mut self, socket: S, now: Instant) -> Option<u64> {
         while self.is_full() {
-            let oldest = self.silent.first().into_iter().chain(self.slow.first()).min();
-            let &(_, number) = oldest.filter(|(at, _)| *at <= now)?;
-            self.try_evict(number, now);
+            match self.longest_stalled(now) {
+                Some(number) => {
+                    self.try_evict(number, now);
+                }
+                None if self.capacity.grace.is_zero() => self.evict_oldest()?,
+                None => return None,
+            }
         }
 
         let number = self.next_number;
@@ -105,6 +113,24 @@ impl<S: Evictable> Registry<S> {
         };
         self.insert(number, entry);
         Some(number)
+    }
+
+    /// Returns the connection that a full listener should evict first, if any has been stalled for long enough.
+    fn longest_stalled(&self, now: Instant) -> Option<u64> {
+        let withdrawn = self.capacity.grace - self.capacity.grace / GRACE_DIVISOR_WHEN_FULL;
+        let &(at, number) = self.silent.first().into_iter().chain(self.slow.first()).min()?;
+        (at <= now + withdrawn).then_some(number)
+    }
+
+    /// Evicts the oldest unauthenticated connection, even if the node is working on its request.
+    fn evict_oldest(&mut self) -> Option<()> {
+        let (&number, entry) = self
+            .entries
+            .iter()
+            .find(|(_, entry)| entry.stage != Stage::Kept)?;
+        entry.socket.evict();
+        self.remove(number);
+        Some(())
     }
 
     /// Evicts a connection that has used up its grace for each queued one, and returns how many it evicted.

@@ -125,6 +125,31 @@ fn flood_of_silent_connections_evicts_no_handshake() {
 }
 
 #[test]
+fn full_listener_shortens_the_grace_for_a_new_connection() {
+    let mut node = Node::new(1, 0);
+    let stalled = node.opening();
+    node.now += SECOND / 5;
+    assert!(node.connect().is_none());
+
+    node.now += SECOND / 5;
+    assert!(node.connect().is_some());
+    assert!(stalled.is_evicted.get());
+}
+
+#[test]
+fn listener_without_grace_never_refuses_a_new_connection() {
+    let mut node = Node::new(2, 0);
+    node.registry.capacity.grace = Duration::ZERO;
+    let busy = [node.opening(), node.opening()];
+    for client in &busy {
+        node.registry.request_received(client.number.get(), node.now);
+    }
+
+    assert!(node.connect().is_some());
+    assert_eq!(busy.map(|client| client.is_evicted.get()), [true, false]);
+}
+
+#[test]
 fn client_with_unread_bytes_is_not_evicted() {
     let mut node = Node::new(2, 0);
     let clients = [node.connect().unwrap(), node.opening()];
