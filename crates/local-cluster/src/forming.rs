@@ -214,7 +214,8 @@ impl Cluster {
         Ok(name)
     }
 
-    /// Checks that a node serves a caller's linearizable read.
+    /// Checks that a node serves a caller's linearizable read. A witness has no listener for callers, so its own report
+    /// counts instead.
     ///
     /// # Errors
     /// If the read fails.
@@ -224,7 +225,23 @@ impl Cluster {
             ..Default::default()
         });
         request.set_timeout(PROBE_WITHIN);
-        self.kms(node)?.list_keys(request).await?;
-        Ok(())
+        match self.kms(node)?.list_keys(request).await {
+            Ok(_) => Ok(()),
+            Err(_) if self.is_serving_witness(node).await => Ok(()),
+            Err(refusal) => Err(refusal.into()),
+        }
+    }
+
+    async fn is_serving_witness(&self, node: &NodeName) -> bool {
+        // Only a witness is asked, because tests expect a prompt error from a node that hangs.
+        let config = std::fs::read_to_string(self.node(node).config()).unwrap_or_default();
+        if !config.lines().any(|line| line == "witness = true") {
+            return false;
+        }
+
+        let Ok(status) = Box::pin(self.status(node)).await else {
+            return false;
+        };
+        status.not_serving_reason.is_none() && status.health.is_some_and(|health| health.has_quorum)
     }
 }
