@@ -46,10 +46,8 @@ pub(crate) fn accept_release(
         {
             return refused("this region has key material that the owner must receive first");
         }
-        if notice.incarnation != Incarnation::ALL
-            && state.queued_ended_grants(from, held.name).next().is_some()
-        {
-            return refused("this region has revoked grants, which the owner must learn of first");
+        if notice.incarnation != Incarnation::ALL && state.queued_grants(from, held.name).next().is_some() {
+            return refused("this region has changes to grants, which the owner must learn of first");
         }
         erase(state, held, Some(notice), changes);
     }

@@ -111,26 +111,15 @@ impl State {
         self.outbox_row(peer, &record).is_some() || remaining.is_some_and(|row| row.record <= last_to_include)
     }
 
-    /// The outbox entries that may stand for a key's ended grants.
-    pub(crate) fn queued_ended_grants(
-        &self,
-        peer: &RegionName,
-        key: KeyName,
-    ) -> impl Iterator<Item = &OutboxRow> {
-        let bound = |id| (peer.clone(), RecordId::EndedGrants(key, id));
-        let rows = self.outbox.range(bound(LOWEST_ID)..=bound(HIGHEST_ID));
-        let remaining = self
-            .remaining_grants_from(peer, key)
-            .take_while(move |row| row.record.key_of_grants() == Some(key));
-        rows.map(|(_, row)| &**row).chain(remaining)
-    }
-
     /// The outbox entries for a key's ended and live grants.
     pub(crate) fn queued_grants(&self, peer: &RegionName, key: KeyName) -> impl Iterator<Item = &OutboxRow> {
-        let bound = |id| (peer.clone(), RecordId::Grant(key, id));
-        let live = self.outbox.range(bound(LOWEST_ID)..=bound(HIGHEST_ID));
-        self.queued_ended_grants(peer, key)
-            .chain(live.map(|(_, row)| &**row))
+        let kinds: [fn(KeyName, GrantId) -> RecordId; 3] =
+            [RecordId::EndedGrants, RecordId::Grant, RecordId::RemainingGrants];
+        kinds.into_iter().flat_map(move |kind| {
+            let first = (peer.clone(), kind(key, LOWEST_ID));
+            let last = (peer.clone(), kind(key, HIGHEST_ID));
+            self.outbox.range(first..=last).map(|(_, row)| &**row)
+        })
     }
 
     /// Whether one of `partners` may have other grants on a key than this region. The list may include this region.

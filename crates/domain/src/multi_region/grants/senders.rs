@@ -6,7 +6,7 @@
 
 use crate::feature_level::SHARED_GRANTS_LEVEL;
 use crate::model::key::Key;
-use crate::state::copies::last_holders;
+use crate::state::copies::{is_known_to_hold, last_holders};
 use crate::vocabulary::RegionName;
 use crate::{Changes, State};
 use itertools::Itertools;
@@ -29,7 +29,11 @@ pub(crate) fn may_add_grants(state: &State, key: &Key, sender: &RegionName) -> b
         .values()
         .any(|resolution| resolution.motion.is_break_glass());
     let was_erased_here = state.tombstone(&key.name).is_some();
-    had_split_brain || was_erased_here || managers.iter().any(|manager| may_lack_grants(state, manager))
+    had_split_brain
+        || was_erased_here
+        || managers
+            .iter()
+            .any(|manager| may_lack_grants(state, key, manager))
 }
 
 /// The regions that are known here to manage the key, or to have managed it. A region may repeat.
@@ -45,8 +49,13 @@ fn managers_of(key: &Key) -> Vec<&RegionName> {
     managers
 }
 
-/// Whether a manager is lost, or was dismissed, restored or re-created.
-fn may_lack_grants(state: &State, manager: &RegionName) -> bool {
+/// Whether a manager has no copy of the key, is lost, or was dismissed, restored or re-created.
+fn may_lack_grants(state: &State, key: &Key, manager: &RegionName) -> bool {
+    let copy = key.multi_region.as_deref();
+    if !copy.is_some_and(|copy| is_known_to_hold(copy, manager)) {
+        return true;
+    }
+
     let has_one_incarnation = state
         .resolutions
         .values()

@@ -177,6 +177,29 @@ fn released_partner_hands_over_its_revocations_first() {
 }
 
 #[test]
+fn released_successor_hands_over_its_new_grants_first() {
+    let (mut world, key, [first, second]) = granted();
+    promote(&mut world, OWNER, [1, 2]);
+    world.heal(NetworkQuality::RELIABLE);
+    world.converge();
+
+    // The pause lets the failback overtake the grant.
+    world.pause_grants(PARTNER, OWNER, true).unwrap();
+    let unsent = world.create_grant(PARTNER, key).unwrap();
+    world.give_back(PARTNER);
+    run_rounds(&mut world);
+    assert!(!world.regions[OWNER].state.key(&key).unwrap().is_replica());
+    world.pause_grants(PARTNER, OWNER, false).unwrap();
+
+    world.protect(OWNER, false).unwrap();
+    world.maintain_protection(OWNER);
+    world.deliver_due(OWNER, PARTNER);
+    world.converge();
+    assert!(world.regions[PARTNER].state.key(&key).is_none());
+    assert_eq!(live(&world, OWNER, key), [first, second, unsent].into());
+}
+
+#[test]
 fn tombstones_and_outbox_do_not_grow_with_ended_grants() {
     let (mut world, key, [first, second]) = granted();
     world.regions[PARTNER].cut_off = true;
