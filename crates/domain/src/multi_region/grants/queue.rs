@@ -8,7 +8,7 @@ use crate::feature_level::SHARED_GRANTS_LEVEL;
 use crate::limits::GRANTS_QUEUED_PER_ENTRY_MAX;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::RecordId;
-use crate::model::rows::{OutboxRow, RowKey};
+use crate::model::rows::{OutboxRow, Row, RowKey};
 use crate::multi_region::outbox::mark_dirty;
 use crate::rules::keys::key_after;
 use crate::state::copies::is_known_to_hold;
@@ -113,6 +113,8 @@ pub(crate) fn queue_next_page(state: &State, changes: &mut Changes, peer: &Regio
         let RecordId::RemainingGrants(name, first) = record else {
             continue;
         };
+        let stored = state.outbox_row(peer, &record);
+        let since = stored.map_or(state.log_time(), |row| row.since);
         changes.remove(entry(record));
         if !key_after(state, changes, &name).is_some_and(|key| has_protected_copy(&key, peer)) {
             continue;
@@ -120,7 +122,13 @@ pub(crate) fn queue_next_page(state: &State, changes: &mut Changes, peer: &Regio
 
         for (id, next) in state.grant_records_from(name, first) {
             if queued == GRANTS_QUEUED_PER_ENTRY_MAX {
-                mark_dirty(state, changes, peer, RecordId::RemainingGrants(name, id));
+                // The new entry keeps the time of the old one, so that the reported lag is correct.
+                changes.put(Row::Outbox(Arc::new(OutboxRow {
+                    peer: peer.clone(),
+                    record: RecordId::RemainingGrants(name, id),
+                    since,
+                    refusal: None,
+                })));
                 return;
             }
             mark_dirty(state, changes, peer, next);
