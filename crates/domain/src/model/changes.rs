@@ -105,7 +105,7 @@ impl Changes {
 
     /// The outbox entries of the kind [`RecordId::RemainingGrants`] that will be written for `peer`.
     pub(crate) fn remaining_grants(&self, peer: &RegionName) -> Vec<RecordId> {
-        let lowest = RecordId::RemainingGrants(KeyName::FIRST, GrantId([0; 32]));
+        let lowest = RecordId::RemainingGrants(KeyName::FIRST, GrantId::FIRST);
         let mut records = Vec::new();
         for (key, row) in self.rows.range(RowKey::Outbox(peer.clone(), lowest)..) {
             match key {

@@ -82,6 +82,11 @@ pub struct GrantConstraint {
 const SERIES_BYTES: usize = 16;
 
 impl GrantId {
+    /// The id that sorts first.
+    pub(crate) const FIRST: Self = Self([0; 32]);
+    /// The id that sorts last.
+    pub(crate) const LAST: Self = Self([0xff; 32]);
+
     /// The following id of the same series, or `None` if this is its last.
     pub(crate) fn next(mut self) -> Option<Self> {
         let counter = self.0.last_chunk_mut()?;

@@ -136,7 +136,7 @@ impl GrantIndex {
 
 /// The grants whose constraint is `first` or sorts after it.
 fn starting_at(grants: &Constraints, first: PairHashes) -> impl Iterator<Item = &(PairHashes, GrantId)> {
-    grants.range((Included((first, GrantId([0; 32]))), Unbounded))
+    grants.range((Included((first, GrantId::FIRST)), Unbounded))
 }
 
 /// Whether `allows` accepts a grant that has exactly the request's pairs.

@@ -185,7 +185,7 @@ impl State {
 
     /// Those of [`State::grants_on`] that follow `after`.
     pub fn grants_after(&self, key: KeyName, after: Option<GrantId>) -> impl Iterator<Item = &Arc<Grant>> {
-        let start = after.map_or(Included((key, GrantId([0; 32]))), |id| Excluded((key, id)));
+        let start = after.map_or(Included((key, GrantId::FIRST)), |id| Excluded((key, id)));
         self.grants
             .range((start, Unbounded))
             .map_while(move |((on, _), grant)| (*on == key).then_some(grant))
@@ -202,7 +202,7 @@ impl State {
         let hash = hash_principal(grantee);
         let start = match after {
             Some(id) => Excluded((key, hash, id)),
-            None => Included((key, hash, GrantId([0; 32]))),
+            None => Included((key, hash, GrantId::FIRST)),
         };
 
         let rows = self.derived.grants_by_listed_grantee.range((start, Unbounded));
@@ -226,7 +226,7 @@ impl State {
         let wanted = retiring.to_owned();
         let start = match after {
             Some((key, id)) => Excluded((wanted.clone(), key, id)),
-            None => Included((wanted.clone(), KeyName::FIRST, GrantId([0; 32]))),
+            None => Included((wanted.clone(), KeyName::FIRST, GrantId::FIRST)),
         };
 
         let index = &self.derived.grants_by_retiring;
@@ -241,7 +241,7 @@ impl State {
                     return self.grant(key, id);
                 }
 
-                let last_of_key = (wanted.clone(), *key, GrantId([0xff; 32]));
+                let last_of_key = (wanted.clone(), *key, GrantId::LAST);
                 rows = index.range((Excluded(last_of_key), Unbounded));
             }
         })

@@ -12,13 +12,10 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-const LOWEST_ID: GrantId = GrantId([0; 32]);
-const HIGHEST_ID: GrantId = GrantId([0xff; 32]);
-
 impl State {
     /// The ranges of a protected key's revoked and retired grants, in order.
     pub fn ended_grants(&self, key: KeyName) -> impl Iterator<Item = EndedGrants> {
-        self.ended_grants_until(key, HIGHEST_ID)
+        self.ended_grants_until(key, GrantId::LAST)
     }
 
     /// The number of [`State::ended_grants`].
@@ -32,7 +29,7 @@ impl State {
         key: KeyName,
         id: GrantId,
     ) -> impl DoubleEndedIterator<Item = EndedGrants> {
-        let rows = self.ended_grants.range((key, LOWEST_ID)..=(key, id));
+        let rows = self.ended_grants.range((key, GrantId::FIRST)..=(key, id));
         rows.map(|(_, range)| **range)
     }
 
@@ -70,7 +67,7 @@ impl State {
 
     /// A key's live grants from `first` on.
     pub(crate) fn grants_from(&self, key: KeyName, first: GrantId) -> impl Iterator<Item = &Arc<Grant>> {
-        let rows = self.grants.range((key, first)..=(key, HIGHEST_ID));
+        let rows = self.grants.range((key, first)..=(key, GrantId::LAST));
         rows.map(|(_, grant)| grant)
     }
 
@@ -85,7 +82,7 @@ impl State {
             .map(move |grant| (grant.id, RecordId::Grant(key, grant.id)));
         let ended = self
             .ended_grants
-            .range((key, first)..=(key, HIGHEST_ID))
+            .range((key, first)..=(key, GrantId::LAST))
             .map(move |(_, range)| (range.first, RecordId::EndedGrants(key, range.first)));
         live.merge(ended)
     }
@@ -96,7 +93,7 @@ impl State {
         peer: &RegionName,
         key: KeyName,
     ) -> impl Iterator<Item = &OutboxRow> {
-        let first = (peer.clone(), RecordId::RemainingGrants(key, LOWEST_ID));
+        let first = (peer.clone(), RecordId::RemainingGrants(key, GrantId::FIRST));
         let rows = self.outbox.range((Included(first), Unbounded));
         rows.map(|(_, row)| &**row)
             .take_while(move |row| row.peer == *peer)
@@ -116,8 +113,8 @@ impl State {
         let kinds: [fn(KeyName, GrantId) -> RecordId; 3] =
             [RecordId::EndedGrants, RecordId::Grant, RecordId::RemainingGrants];
         kinds.into_iter().flat_map(move |kind| {
-            let first = (peer.clone(), kind(key, LOWEST_ID));
-            let last = (peer.clone(), kind(key, HIGHEST_ID));
+            let first = (peer.clone(), kind(key, GrantId::FIRST));
+            let last = (peer.clone(), kind(key, GrantId::LAST));
             self.outbox.range(first..=last).map(|(_, row)| &**row)
         })
     }

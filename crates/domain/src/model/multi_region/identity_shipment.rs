@@ -22,7 +22,7 @@ pub enum RecordId {
     /// A live grant of a protected key.
     Grant(KeyName, GrantId),
     /// A protected key's live and ended grants from this id on. The entry is never shipped: later log entries replace
-    /// it with the entries of those records.
+    /// it with the entries of those records. This variant must stay last, because shipping stops at the first one.
     RemainingGrants(KeyName, GrantId),
 }
 

@@ -91,7 +91,7 @@ pub(crate) fn queue_all_grants(state: &State, changes: &mut Changes, key: KeyNam
             state,
             changes,
             peer,
-            RecordId::RemainingGrants(key, GrantId([0; 32])),
+            RecordId::RemainingGrants(key, GrantId::FIRST),
         );
     }
 }
