@@ -92,7 +92,7 @@ export function grantsTab(key) {
         description: [
           "A grant allows one principal some operations, without a change to the key policy.",
           key.metadata?.PartnerCopies &&
-            " Grants are not copied to other regions, so they do not apply during an outage.",
+            " This key's grants are copied to its partners, once both regions have feature level 14.",
         ],
         actions: !key.readOnly && create,
         flush: true,
