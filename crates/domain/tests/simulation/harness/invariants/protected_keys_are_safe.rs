@@ -1,7 +1,7 @@
 //! A partner erases its copy of a protected key only after the owner has deleted the key, or has released the copy while
 //! it held every material. A message schedules the owner's deletion only if it has completed one before, or once for each
-//! that a successor has scheduled. A successor deletes a key only after the owner's dismissal. Either of them first waits
-//! for the full period. Partners hide their copies, and witnesses have none.
+//! that a successor has scheduled. A successor deletes a key or releases a copy only after the owner's dismissal. Either of them
+//! waits for the full period before it deletes a key. Partners hide their copies, and witnesses have none.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::model::key::{Key, KeyName};
@@ -89,6 +89,14 @@ impl Invariant for ProtectedKeysAreSafe {
             }
 
             let is_dismissed = state.loss_status(key.owner().unwrap()) == LossStatus::Dismissed;
+            let acts_as_owner = is_dismissed || !state.is_partner_copy(key);
+            let has_released = key.multi_region.iter().any(|copy| !copy.abandoned.is_empty());
+            if after.is_some() && acts_as_owner && has_released && state.is_active_primary(key) {
+                let materials = state.materials_of(name, 0);
+                self.released
+                    .extend(materials.map(|material| (name, material.material_id)));
+            }
+
             let is_allowed = match (state.is_partner_copy(key), after) {
                 (true, Some(_)) => {
                     state
@@ -108,15 +116,6 @@ impl Invariant for ProtectedKeysAreSafe {
                         })
                 }
                 (false, Some(_)) => {
-                    if state.is_active_primary(key)
-                        && key.multi_region.iter().any(|copy| !copy.abandoned.is_empty())
-                    {
-                        self.released.extend(
-                            state
-                                .materials_of(name, 0)
-                                .map(|material| (name, material.material_id)),
-                        );
-                    }
                     let is_scheduled =
                         key.deletion.is_some() && before.is_some_and(|key| key.deletion.is_none());
                     !is_scheduled
