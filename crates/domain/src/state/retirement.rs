@@ -10,6 +10,8 @@ use crate::feature_level::RETIREMENT_LEVEL;
 use crate::model::council::{CouncilMember, Motion, Resolution};
 use crate::model::identity::AccountStatus;
 use crate::model::key::{Key, Material};
+use crate::model::multi_region::RecordId;
+use crate::model::rows::OutboxRow;
 use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Changes, KmsError};
 use std::sync::Arc;
@@ -202,8 +204,19 @@ impl State {
         let remaining = self
             .sites()
             .filter(|peer| self.is_member(&peer.name) && !self.is_lost(&peer.name));
+
+        // Partners erase no protected key at the request of a lost site, so they never accept these notices.
+        let is_retiring = self.region().is_some_and(|own| self.is_retiring(&own.name));
+        let is_release = |row: &OutboxRow| match &row.record {
+            RecordId::Key(key) => {
+                !key.key_id.is_multi_region() && self.pending_notice(key, &row.peer).is_some()
+            }
+            _ => false,
+        };
+
         remaining
-            .map(|peer| self.outbox_of(&peer.name, None).count())
-            .sum()
+            .flat_map(|peer| self.outbox_of(&peer.name, None))
+            .filter(|row| !(is_retiring && is_release(row)))
+            .count()
     }
 }
