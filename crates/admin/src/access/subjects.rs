@@ -208,15 +208,26 @@ pub(super) fn protect_account(request: &v1::ProtectAccountRequest, _: &State) ->
 }
 
 /// The signing key stands for the HPKE key too, which must carry its signature.
-pub(super) fn pair_region(request: &v1::PairRegionRequest, _: &State) -> Subject {
+pub(super) fn pair_region(request: &v1::PairRegionRequest, state: &State) -> Subject {
     let identity = request.identity.clone().unwrap_or_default();
     let consequence = if identity.witness() {
         "It is a witness, which can vote but obtains no secrets"
     } else {
         "Whoever holds its root key obtains the secrets of all access keys"
     };
+
+    let has_predecessor = state.region().is_some_and(|own| {
+        let mut members = identity.known_members.iter();
+        members.any(|member| member.region == own.name.as_str())
+    });
+    let fence = if has_predecessor && state.is_new_site() {
+        " This site replaces an earlier one of its name, and will use no key until the council has admitted it."
+    } else {
+        ""
+    };
+
     always(format!(
-        "Pair with region {:?}. {consequence}.\n\
+        "Pair with region {:?}. {consequence}.{fence}\n\
          incarnation: {:?}\n\
          signing key (SHA-256): {}\n\
          issuing CA (SPKI SHA-256): {}\n\

@@ -77,8 +77,8 @@ impl State {
         match status {
             RegionStatus::Serving => return None,
             RegionStatus::RolledBack => return Some(FenceReason::NewIncarnation),
-            _ if self.peers().next().is_none() => return Some(FenceReason::NoPeers),
             RegionStatus::AwaitingReadmission if self.is_new_site() => return Some(FenceReason::Admission),
+            _ if self.peers().next().is_none() => return Some(FenceReason::NoPeers),
             RegionStatus::AwaitingReadmission => return Some(FenceReason::Readmission),
             RegionStatus::CatchingUp | RegionStatus::CatchingUpAsFounder => {}
         }

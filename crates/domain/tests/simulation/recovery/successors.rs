@@ -392,6 +392,12 @@ pub(super) fn admit_empty_site(world: &mut World, site: usize) {
             Command::RecordPredecessor(RecordPredecessor { incarnation }),
         )
         .unwrap();
+
+    // The pairing is a second proposal, which may fail. The site must not then look like a restored one.
+    assert_eq!(
+        world.regions[site].state.fence_reason(),
+        Some(FenceReason::Admission)
+    );
     world.pair_again(site, &others);
 
     let state = &world.regions[site].state;
