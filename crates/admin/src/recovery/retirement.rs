@@ -165,7 +165,8 @@ impl AdminCall {
             self.retire(region, &request.reason).await?;
         }
 
-        self.check_has_handed_over(region, request.accept_loss).await
+        let checked = self.check_has_handed_over(region, request.accept_loss).await;
+        checked.map_err(|error| explain_retirement(region, error))
     }
 
     /// Fails unless a site can be fenced without losing anything, other than the keys whose loss the operator accepts.
@@ -256,6 +257,24 @@ impl AdminCall {
             ..Default::default()
         };
         Box::pin(self.fail_over(request)).await.map(drop)
+    }
+}
+
+/// Adds to a refused dismissal that the site remains retired.
+fn explain_retirement(region: &RegionName, error: OperationError) -> OperationError {
+    let explain = |text: String| {
+        format!(
+            "{text}. {region} is retiring: it creates no keys, and its callers stay at its partners until you repeat \
+             this command or undo the retirement (docs/runbooks/retire-site.md#undo)"
+        )
+    };
+
+    match error {
+        OperationError::Kms(KmsError::Validation(text)) => invalid(explain(text)),
+        OperationError::Kms(KmsError::DependencyTimeout(text)) => {
+            KmsError::DependencyTimeout(explain(text)).into()
+        }
+        other => other,
     }
 }
 
