@@ -33,7 +33,8 @@ pub struct Storm {
 }
 
 impl Storm {
-    /// Starts `count` callers that repeat `call`, with `pause` after each outcome.
+    /// Starts `count` callers that repeat `call`, with `pause` after each success. A failed call is repeated
+    /// immediately.
     ///
     /// # Errors
     /// Fails if this process may not open enough files.
@@ -78,11 +79,12 @@ async fn repeat(callers: Callers, caller: usize, call: Call, pause: Duration, co
     loop {
         let signed = call.sign().unwrap();
         let outcome = callers.call(caller, &signed).await;
+        let has_succeeded = matches!(&outcome, Ok((status, _)) if status.is_success());
 
         {
             let mut counts = counts.lock().unwrap();
             match outcome {
-                Ok((status, _)) if status.is_success() => {
+                Ok(_) if has_succeeded => {
                     counts.succeeded += 1;
                     counts.answered_callers += usize::from(!was_answered);
                     was_answered = true;
@@ -99,7 +101,7 @@ async fn repeat(callers: Callers, caller: usize, call: Call, pause: Duration, co
             }
         }
 
-        if !pause.is_zero() {
+        if has_succeeded && !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
     }

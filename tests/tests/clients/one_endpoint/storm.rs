@@ -58,7 +58,7 @@ async fn storm_resets_no_caller_and_fails_no_health_check() -> anyhow::Result<()
         ensure!(counts.resets == 0, "below the limit: {counts:?}");
 
         // These callers take turns in the remaining slots, with one call each.
-        let further = Storm::start(&target, &call, LIMIT * 11 / 10, WITHIN / 2)?;
+        let further = Storm::start(&target, &call, LIMIT * 11 / 10, WITHIN)?;
         let beyond = further.all_answered().await?;
         let counts = first.counts();
         ensure!(counts.resets == 0, "the established callers: {counts:?}");
