@@ -309,7 +309,8 @@ fn change_imports(world: &mut World, here: usize) {
         .filter(|key| key.origin == KeyOrigin::External)
         .collect();
     if keys.len() < 3 && world.prng.chance(20) {
-        let owner = world.prng.below(world.regions.len());
+        let sites = world.sites();
+        let owner = *world.prng.pick(&sites).unwrap();
         drop(world.create_external_key(here, owner));
     } else if let Some(key) = world.prng.pick(&keys).copied() {
         world.request_about_imports(here, key);

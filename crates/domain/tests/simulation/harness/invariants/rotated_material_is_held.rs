@@ -24,7 +24,9 @@ impl Invariant for RotatedMaterialIsHeld {
                     entry.here.name, key.name.key_id
                 ));
             }
-            let became_current = before.is_some_and(|b| b.current_material != key.current_material);
+            // A first import is not a rotation, and waits for no other copy.
+            let previous = before.and_then(|held| held.current_material);
+            let became_current = previous.is_some_and(|previous| previous != current);
             if !became_current || copy.role == Role::Replica || has_split_brain(entry.regions) {
                 continue;
             }
