@@ -21,6 +21,7 @@ use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Builds the pending notice for `peer`, from the primary or from its tombstone. `None` if there is none.
@@ -40,10 +41,16 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
     let materials = if key.key_id.is_multi_region() {
         Vec::new()
     } else {
-        state
-            .materials_of(*key, 0)
-            .map(|material| material.material_id)
-            .collect()
+        // A term without a row stands for imported material that was removed as unused.
+        let terms = state.key(key).map_or(&[][..], |held| held.import_terms());
+        let removed: BTreeSet<_> = terms
+            .iter()
+            .map(|term| term.material_id)
+            .filter(|id| state.material(key, id).is_none())
+            .collect();
+
+        let stored = state.materials_of(*key, 0).map(|material| material.material_id);
+        stored.chain(removed).collect()
     };
 
     Some(ShipmentBody::Abandoned(Box::new(Abandonment {

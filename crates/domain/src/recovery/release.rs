@@ -40,7 +40,9 @@ pub(crate) fn accept_release(
         if notice.stamp < copy.stamp() {
             return AcceptOutcome::Stale { stamp: copy.stamp() };
         }
-        let mut materials = state.materials_of(held.name, 0);
+        let mut materials = state
+            .materials_of(held.name, 0)
+            .filter(|own| held.imported_pending() != Some(own.material_id));
         if notice.incarnation != Incarnation::ALL
             && materials.any(|own| !notice.materials.contains(&own.material_id))
         {
@@ -49,11 +51,20 @@ pub(crate) fn accept_release(
         if notice.incarnation != Incarnation::ALL && state.queued_grants(from, held.name).next().is_some() {
             return refused("this region has changes to grants, which the owner must learn of first");
         }
+        if notice.incarnation != Incarnation::ALL && owes_import_report(state, held, copy, from) {
+            return refused("this region may have deleted key material, which the owner must learn of first");
+        }
         erase(state, held, Some(notice), changes);
     }
     AcceptOutcome::Gone {
         incarnation: notice.incarnation,
     }
+}
+
+/// Whether the primary in `region` has yet to acknowledge this replica's report of its imports and deletions.
+fn owes_import_report(state: &State, held: &Key, copy: &MultiRegion, region: &RegionName) -> bool {
+    let is_reporting = held.is_replica() && !state.is_orphan(copy) && copy.epoch.region == *region;
+    held.is_protected_import() && is_reporting && state.outbox_row(region, &held.name.into()).is_some()
 }
 
 /// Erases the copy. There is no notice if the owner has confirmed the deletion in response to a claim.

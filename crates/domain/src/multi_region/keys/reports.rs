@@ -120,6 +120,13 @@ pub(crate) fn accept_import_report(
         .get(&shipment.from)
         .filter(|replica| replica.incarnation == report.incarnation);
     let Some(replica) = replica else {
+        // A released partner keeps its copy until its deletions have arrived.
+        if key.is_protected_import() && multi_region.abandoned.contains_key(&shipment.from) {
+            accept_reported_terms(state, changes, shipment, report.terms);
+            return AcceptOutcome::ImportsRecorded {
+                revision: report.revision,
+            };
+        }
         return refused("that incarnation of the replica is not known here");
     };
 

@@ -112,6 +112,18 @@ fn partner_disables_the_key_and_deletes_its_material() {
 }
 
 #[test]
+fn released_partner_delivers_its_deletion_first() {
+    let (mut world, key, _) = imported(None);
+    world.regions[PARTNER].cut_off = true;
+    delete_material(&mut world, PARTNER, key);
+    world.protect(OWNER, false).unwrap();
+    run_rounds(&mut world);
+
+    bring_back(&mut world);
+    assert_eq!(states(&world, &key), [Some(PendingImport), None]);
+}
+
+#[test]
 fn rotation_waits_only_for_the_partners_commitment() {
     let (mut world, key, _) = imported(None);
     import(&mut world, OWNER, key, b"the next material", None).unwrap();

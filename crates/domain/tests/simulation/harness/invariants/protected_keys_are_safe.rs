@@ -44,6 +44,21 @@ impl ProtectedKeysAreSafe {
             .insert((entry.here.region().incarnation, key.name), earliest);
     }
 
+    /// Records the materials that a primary has, or has removed as unused, while it releases a copy.
+    fn record_release(&mut self, entry: &AppliedEntry<'_>, key: &Key) {
+        let state = &entry.here.state;
+        if !state.is_active_primary(key) || key.multi_region.iter().all(|copy| copy.abandoned.is_empty()) {
+            return;
+        }
+
+        let stored = state
+            .materials_of(key.name, 0)
+            .map(|material| material.material_id);
+        let imported = key.import_terms().iter().map(|term| term.material_id);
+        self.released
+            .extend(stored.chain(imported).map(|id| (key.name, id)));
+    }
+
     fn has_waited(&self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
         let earliest = self
             .earliest_deletion
@@ -89,12 +104,8 @@ impl Invariant for ProtectedKeysAreSafe {
             }
 
             let is_dismissed = state.loss_status(key.owner().unwrap()) == LossStatus::Dismissed;
-            let acts_as_owner = is_dismissed || !state.is_partner_copy(key);
-            let has_released = key.multi_region.iter().any(|copy| !copy.abandoned.is_empty());
-            if after.is_some() && acts_as_owner && has_released && state.is_active_primary(key) {
-                let materials = state.materials_of(name, 0);
-                self.released
-                    .extend(materials.map(|material| (name, material.material_id)));
+            if after.is_some() && (is_dismissed || !state.is_partner_copy(key)) {
+                self.record_release(entry, key);
             }
 
             let is_allowed = match (state.is_partner_copy(key), after) {
@@ -111,7 +122,9 @@ impl Invariant for ProtectedKeysAreSafe {
                 (true, None) => {
                     self.deleted.contains(&name)
                         || entry.changes.iter().all(|change| match change.key {
-                            RowKey::Material(of, id) => self.released.contains(&(of, id)),
+                            RowKey::Material(of, id) => {
+                                self.released.contains(&(of, id)) || key.imported_pending() == Some(id)
+                            }
                             _ => true,
                         })
                 }
