@@ -4,7 +4,7 @@ use super::deletion::{Cause, delete_materials};
 use crate::commands::Outcome;
 use crate::key_states::usable::wrong_origin;
 use crate::model::command::DeleteImportedKeyMaterial;
-use crate::multi_region::keys::protection::not_managed_here;
+use crate::multi_region::keys::protection::{acts_as_owner, not_managed_here};
 use crate::rules::keys::key_for_revocation;
 use crate::vocabulary::KeyOrigin;
 use crate::{Changes, KmsError, Operation, Reply, State};
@@ -25,6 +25,15 @@ pub(crate) fn handle(state: &State, command: &DeleteImportedKeyMaterial) -> Outc
     let is_known = material_id.is_some_and(|id| state.material(&key.name, &id).is_some());
     if !is_known && key.is_protected_import() && key.is_replica() {
         return Err(not_managed_here(key, arn));
+    }
+
+    let has_failed_over = key.multi_region.iter().any(|copy| !copy.takeovers.is_empty());
+    if material_id.is_none() && has_failed_over && !acts_as_owner(state, key) {
+        return Err(KmsError::DependencyTimeout(format!(
+            "This site knows of no key material of key {}, but the key's own site may have some. Call DisableKey, \
+             and repeat this request when that site has returned.",
+            key.name.key_id
+        )));
     }
 
     let mut changes = Changes::none();

@@ -181,9 +181,15 @@ fn import_new(
 }
 
 /// A cancelled deletion leaves the key disabled, and its first material enables it. That does not apply to an adopted
-/// key, which the previous KMS may have had disabled, or at a successor, where DisableKey works without material.
+/// key, which the previous KMS may have had disabled. Nor does it at a successor or after a partner's DisableKey, because
+/// a partner can disable a key without material.
 fn enable_at_first_import(state: &State, key: &mut Key) {
-    if state.adoption(&key.name).is_some() || state.is_partner_copy(key) {
+    let was_disabled_by_partner = key.is_protected_import()
+        && key.link().is_some_and(|link| {
+            let mut regions = link.disables.iter().map(|disable| &disable.region);
+            regions.any(|region| Some(region) != link.owner.as_ref())
+        });
+    if state.adoption(&key.name).is_some() || state.is_partner_copy(key) || was_disabled_by_partner {
         return;
     }
 

@@ -112,7 +112,8 @@ pub(super) fn accept_imports(
     merge_terms(state, key, &import.terms);
 
     let handover = key.multi_region.as_ref().and_then(|copy| copy.handover.as_ref());
-    let has_failed_back = handover.is_some_and(|offer| offer.epoch == view.record.stamp.epoch);
+    let has_failed_back = handover.is_some_and(|offer| offer.epoch == view.record.stamp.epoch)
+        && !view.is_of_lost_region(state);
     if !state.is_partner_copy(key) {
         for brought in shipped {
             store_bytes(state, changes, key, brought, view);

@@ -124,6 +124,34 @@ fn released_partner_delivers_its_deletion_first() {
 }
 
 #[test]
+fn revocations_hold_at_a_successor_that_missed_the_first_import() {
+    let (mut world, _, _) = imported(None);
+    let [missed, empty] = [(); 2].map(|()| world.create_external_key(OWNER, OWNER).unwrap());
+    world.converge();
+    import(&mut world, OWNER, missed, SECRET, None).unwrap();
+    promote(&mut world, OWNER, [1, 2]);
+
+    let delete = DeleteImportedKeyMaterial {
+        key: missed,
+        material_id: None,
+    };
+    let refusal = world.propose_now(PARTNER, Command::DeleteImportedKeyMaterial(delete));
+    assert!(
+        matches!(refusal, Err(KmsError::DependencyTimeout(_))),
+        "{refusal:?}"
+    );
+    for key in [missed, empty] {
+        world.propose_now(PARTNER, Command::DisableKey(key)).unwrap();
+    }
+
+    fail_back(&mut world);
+    import(&mut world, OWNER, empty, SECRET, None).unwrap();
+    for key in [missed, empty] {
+        assert_eq!(states(&world, &key)[OWNER], Some(Disabled));
+    }
+}
+
+#[test]
 fn rotation_waits_only_for_the_partners_commitment() {
     let (mut world, key, _) = imported(None);
     import(&mut world, OWNER, key, b"the next material", None).unwrap();
