@@ -49,9 +49,9 @@ pub(crate) fn create_key_for(state: &State, proposal: &Proposal, command: &Creat
 
     let (reply, mut changes) = create_key::handle(state, proposal, create)?;
     for created in changes.keys_mut() {
-        if created.multi_region.is_some() {
+        if !state.is_convertible(created) {
             return Err(KmsError::Validation(
-                "a multi-Region key cannot be protected".into(),
+                "only an ordinary key with generated or imported material can be protected".into(),
             ));
         }
         let can_return =

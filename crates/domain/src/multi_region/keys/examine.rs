@@ -5,13 +5,12 @@
 //! a known id.
 
 use super::incoming::{RecordView, refused, refused_as_unlinked};
-use super::protection::may_have_copies;
+use super::protection::{believes_without_proof, may_have_copies};
 use super::record_rules::{RecordRule, classify_record};
 use crate::State;
 use crate::model::key::Key;
 use crate::model::multi_region::AcceptOutcome;
 use crate::model::protocol_text::replica_rejected;
-use crate::state::copies::lacks_material;
 use crate::vocabulary::Epoch;
 use std::sync::Arc;
 
@@ -73,10 +72,9 @@ pub(crate) fn examine<'a>(
         {
             return Ok(RecordAction::Reprieve(key));
         }
-        // A key from before its first import has no material with which to verify a proof, and none to disclose.
         RecordRule::NotMultiRegion
             if let Some(key) = state.key(&view.key)
-                && (view.has_copy || lacks_material(state, key))
+                && (view.has_copy || believes_without_proof(state, key, view.from))
                 && may_have_copies(state, key) =>
         {
             return Ok(RecordAction::Convert(key));

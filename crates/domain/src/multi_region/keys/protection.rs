@@ -10,6 +10,7 @@ use crate::model::key::{Deletion, Key, KeyName};
 use crate::model::multi_region::{Link, Linked, SharedDisable, SharedRecord, Tombstone};
 use crate::model::protection::ProtectedSettings;
 use crate::model::rows::Region;
+use crate::state::copies::lacks_material;
 use crate::vocabulary::{KeyArn, RegionName};
 use crate::{Changes, Effect, KmsError, Row, State};
 use std::sync::Arc;
@@ -42,6 +43,15 @@ pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
     state.is_convertible(key)
         && state.has_level(PROTECTION_LEVEL)
         && state.region().is_some_and(|own| state.was_restored(&own.name))
+}
+
+/// Whether a restored key from before its first import believes that `sender` has a copy, although it has no material with
+/// which to verify a proof. The sender could plant material, so this applies only while the site catches up, or to a partner.
+pub(crate) fn believes_without_proof(state: &State, key: &Key, sender: &RegionName) -> bool {
+    let is_partner = state
+        .partners_of(key.name.account)
+        .is_some_and(|partners| partners.contains(sender));
+    lacks_material(state, key) && (is_partner || state.check_fence().is_err())
 }
 
 /// Turns a key that [`may_have_copies`] into a restored primary that is older than any other copy. Its claim then

@@ -2,6 +2,7 @@
 
 use super::epoch_chain::{holder_may_be_at, links};
 use super::incoming::RecordView;
+use super::protection::believes_without_proof;
 use crate::State;
 use crate::fault_injection::{Fault, is_injected, keys_per_account};
 use crate::feature_level::{
@@ -156,7 +157,7 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
 
     // The proofs for the handovers since a backup may no longer exist, so a restored copy trusts possession.
     if let Some(rule) = classify_owner(state, view, copy)
-        && !is_confirmed_by(view, key, copy)
+        && !is_confirmed_by(state, view, key, copy)
     {
         return if merges_split_brain_materials(state, view, key, copy) {
             RecordRule::MergeSplitBrainMaterials(key)
@@ -303,7 +304,7 @@ fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bo
     let ended_by = state.ended_by(&view.record.stamp.epoch);
     let is_late = ended_by.is_some_and(|ended| ended <= own.yielded_before);
     let may_hold = view.has_copy || (is_known_to_hold(copy, view.from) && !is_late);
-    state.claim_status(key) == ClaimStatus::Claiming && (may_hold || is_confirmed_by(view, key, copy))
+    state.claim_status(key) == ClaimStatus::Claiming && (may_hold || is_confirmed_by(state, view, key, copy))
 }
 
 /// Whether this copy stores the materials of a record that is older than its own.
@@ -373,11 +374,12 @@ fn must_send_materials_first(state: &State, view: &RecordView<'_>, copy: &MultiR
 
 /// Whether a restored copy accepts the record without a chain of proofs. The sender must prove possession of
 /// the key's material. If the copy has no material to verify that with, only a forwarded record of the same
-/// primary is accepted, or a record of the same protected key.
-fn is_confirmed_by(view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
+/// primary is accepted, or one of a protected key from a sender that it [`believes_without_proof`].
+fn is_confirmed_by(state: &State, view: &RecordView<'_>, key: &Key, copy: &MultiRegion) -> bool {
     let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
-    let is_same_history = key.current_material.is_none() && (same_primary || key.is_protected_import());
-    copy.unconfirmed && (view.has_copy || is_same_history)
+    let is_same_history = key.current_material.is_none() && same_primary;
+    let is_believed = key.is_protected_import() && believes_without_proof(state, key, view.from);
+    copy.unconfirmed && (view.has_copy || is_same_history || is_believed)
 }
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {

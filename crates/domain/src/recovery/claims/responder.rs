@@ -10,11 +10,11 @@ use crate::model::recovery::{Claim, FailoverProgress};
 use crate::model::rows::{Region, Row};
 use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
 use crate::multi_region::keys::materials::{forget_earlier_holdings, forget_holdings};
-use crate::multi_region::keys::protection::{convert_as_restored, may_have_copies};
+use crate::multi_region::keys::protection::{believes_without_proof, convert_as_restored, may_have_copies};
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
-use crate::state::copies::{current_failover, lacks_material};
+use crate::state::copies::current_failover;
 use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ pub(crate) fn respond_to_claim(
 
     if matches!(rule, ClaimRule::NotMultiRegion)
         && let Some(key) = state.key(name).filter(|key| may_have_copies(state, key))
-        && (claim.possession.is_some() || lacks_material(state, key))
+        && (claim.possession.is_some() || believes_without_proof(state, key, from))
     {
         convert_as_restored(state, region, key, changes);
     }
