@@ -6,7 +6,7 @@ use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
 use crate::feature_level::{
     ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL,
-    SHARED_GRANTS_LEVEL,
+    PROTECTED_IMPORTS_LEVEL, SHARED_GRANTS_LEVEL,
 };
 use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
@@ -64,6 +64,7 @@ impl<M> AnyShipment<M> {
         match self {
             Self::Key(shipment) => match &shipment.body {
                 ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
+                ShipmentBody::MaterialsImported { terms, .. } if !terms.is_empty() => PROTECTED_IMPORTS_LEVEL,
                 ShipmentBody::Record { record, .. }
                     if record.kmip.is_some() || record.owner().is_some() || record.is_adopted =>
                 {
