@@ -229,6 +229,16 @@ fn check_accepts_new_material(state: &State, key: &Key, arn: &KeyArn) -> Result<
     if key.current_material.is_some() && key.spec != KeySpec::SymmetricDefault {
         return Err(incorrect(arn, "does not match the"));
     }
+    let pending = key
+        .imported_pending()
+        .and_then(|id| state.material(&key.name, &id));
+    if let Some(used) = pending.filter(|material| key.has_used(material)) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "A failover has rolled back the rotation of {arn} to key material {}, on which ciphertexts may depend. \
+             Import that material again if it is missing, and call RotateKeyOnDemand before you import new material.",
+            used.material_id
+        )));
+    }
     if key.imported_pending().is_some() {
         return Err(KmsError::InvalidState(
             arn.clone(),

@@ -175,8 +175,12 @@ fn check_import_form(record: &SharedRecord) -> Result<(), AcceptOutcome> {
         return Ok(());
     };
 
-    let terms_max = record.owner().map_or(0, |_| IMPORT_TERMS_PER_KEY_MAX);
-    if import.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX || import.terms.len() > terms_max {
+    // A protected key can gain the materials of rotations that a failover has rolled back.
+    let (materials_max, terms_max) = match record.owner() {
+        Some(_) => (MATERIALS_PER_SHIPMENT_MAX, IMPORT_TERMS_PER_KEY_MAX),
+        None => (IMPORTED_MATERIALS_PER_KEY_MAX, 0),
+    };
+    if import.materials.len() > materials_max || import.terms.len() > terms_max {
         return Err(refused("the record lists more key materials than a key may have"));
     }
     let is_named = |id: &MaterialId| import.materials.contains(id);

@@ -4,7 +4,7 @@ use super::imports::accept_reported_terms;
 use super::incoming::refused;
 use super::replica_set::remove_replica;
 use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
-use crate::limits::{IMPORT_TERMS_PER_KEY_MAX, IMPORTED_MATERIALS_PER_KEY_MAX};
+use crate::limits::{IMPORT_TERMS_PER_KEY_MAX, IMPORTED_MATERIALS_PER_KEY_MAX, MATERIALS_PER_SHIPMENT_MAX};
 use crate::model::key::{ImportTerm, Key, WrappedMaterial};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Receipt, Role, Shipment};
 use crate::model::protocol_text::{RetryReason, StoredReason};
@@ -96,9 +96,15 @@ pub(crate) fn accept_import_report(
     report: &ImportReport<'_>,
     changes: &mut Changes,
 ) -> AcceptOutcome {
-    if report.materials.len() > IMPORTED_MATERIALS_PER_KEY_MAX
-        || report.terms.len() > IMPORT_TERMS_PER_KEY_MAX
-    {
+    let is_protected = state
+        .key(&shipment.key)
+        .is_some_and(|key| key.is_protected_import());
+    let materials_max = if is_protected {
+        MATERIALS_PER_SHIPMENT_MAX
+    } else {
+        IMPORTED_MATERIALS_PER_KEY_MAX
+    };
+    if report.materials.len() > materials_max || report.terms.len() > IMPORT_TERMS_PER_KEY_MAX {
         return refused("the report lists more key materials than a key may have");
     }
 
