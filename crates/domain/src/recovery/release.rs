@@ -1,6 +1,6 @@
 //! The only ways in which a partner erases its copy of a protected key. The owner must confirm, as the unfenced primary,
 //! that it has deleted the key or holds every material. A key that the owner merely lacks is given back to it.
-//! After the owner's dismissal, its successor takes its place.
+//! After the owner's dismissal, its successor takes its place. Its notices may arrive after the owner was recreated.
 
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Tombstone};
@@ -22,7 +22,7 @@ pub(crate) fn accept_release(
 ) -> AcceptOutcome {
     let epoch = &notice.stamp.epoch;
     let follows_sender = |copy: &MultiRegion| copy.epoch.region == *from;
-    let is_from_successor = state.has_dismissed_owner(held)
+    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held))
         && held.is_replica()
         && held.multi_region.as_deref().is_some_and(follows_sender);
     let is_from_owner =

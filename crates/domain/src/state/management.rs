@@ -74,6 +74,20 @@ impl State {
             .is_some_and(|owner| self.loss_status(owner) == LossStatus::Dismissed)
     }
 
+    /// Whether the owner of a partner's copy has been a former member at some time during the tenure of the copy's primary.
+    pub(crate) fn had_dismissed_owner(&self, key: &Key) -> bool {
+        let Some((owner, copy)) = self.other_owner(key).zip(key.multi_region.as_deref()) else {
+            return false;
+        };
+        let first_loss = self.loss(owner).and_then(|loss| loss.resolutions.first());
+
+        first_loss.is_some_and(|first_loss| {
+            let since = copy.epoch.generation().max(*first_loss);
+            let mut resolutions = self.resolutions.range(since..);
+            resolutions.any(|(_, resolution)| resolution.motion.member(owner).is_none())
+        })
+    }
+
     /// The keys that `alias` names in the region of the key `beside`. A partner can have two while the alias moves.
     pub(crate) fn alias_holders(&self, beside: &KeyName, alias: &AliasName) -> Vec<KeyName> {
         let account = beside.account;

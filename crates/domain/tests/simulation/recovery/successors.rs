@@ -233,6 +233,25 @@ fn successor_deletes_a_key_a_full_period_after_the_dismissal() {
     assert_eq!(holders(&world), [false; 2]);
 }
 
+#[test]
+fn partner_learns_of_a_deletion_after_the_owner_was_recreated() {
+    let mut world = installation(1, 3, None);
+    world.protect(OWNER, true).unwrap();
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    world.converge();
+    promote(&mut world, OWNER, [1, 2]);
+    dismiss_owner(&mut world);
+
+    world.regions[2].cut_off = true;
+    delete(&mut world, SUCCESSOR, &key);
+    pass_a_month(&mut world);
+    assert!(world.regions[SUCCESSOR].state.key(&key).is_none());
+
+    admit_empty_site(&mut world, OWNER);
+    run_rounds(&mut world);
+    assert!(world.regions[2].state.key(&key).is_none());
+}
+
 /// A handover from a faulty primary would leave a partner with the role, and with no failback due.
 #[test]
 fn partner_deletes_a_key_only_after_a_dismissal_at_its_level() {
