@@ -2,6 +2,7 @@
 //! receipts.
 
 use crate::commands::Outcome;
+use crate::feature_level::RETIREMENT_LEVEL;
 use crate::limits::HANDOVER_PROOFS_MAX;
 use crate::model::command::UpdatePrimaryRegion;
 use crate::model::error::StateProblem;
@@ -65,6 +66,12 @@ fn check_target(
     if command.target == arn.region {
         return Err(KmsError::UnsupportedOperation(format!(
             "{arn} is already the primary key."
+        )));
+    }
+    if state.has_level(RETIREMENT_LEVEL) && state.is_retiring(&command.target) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "{} is being retired, so it cannot become the primary of {arn}.",
+            command.target
         )));
     }
     let Some(target) = multi_region.replicas.get(&command.target) else {

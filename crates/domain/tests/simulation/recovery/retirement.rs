@@ -119,6 +119,11 @@ fn running_site_hands_over_its_last_changes_and_stays_lost() {
         let refused = world.create_ordinary_key(SITE).unwrap_err();
         assert!(refused.to_string().contains("is being retired"), "{refused}");
 
+        // Nor does the site get a primary role back, with which it would leave.
+        world.give_back(SUCCESSOR);
+        let state = &world.regions[SUCCESSOR].state;
+        assert!(state.is_active_primary(state.key(&key).unwrap()), "seed {seed}");
+
         dismiss(&mut world);
         assert_site_can_leave(&mut world, &key);
         assert!(world.regions[SUCCESSOR].state.retired_member(&site).is_some());
