@@ -18,7 +18,8 @@ pub(crate) fn may_add_grants(state: &State, key: &Key, sender: &RegionName) -> b
         return key.owner() == Some(sender);
     }
 
-    let managers = managers_of(key);
+    let mut managers = managers_of(key);
+    managers.extend(lost_after_owner(state, key));
     if managers.contains(&sender) {
         return true;
     }
@@ -49,6 +50,22 @@ fn managers_of(key: &Key) -> Vec<&RegionName> {
     managers
 }
 
+/// The sites that were declared lost after the key's owner first was. Each may have taken the key over, and then have
+/// been lost before this region received its record.
+fn lost_after_owner<'a>(state: &'a State, key: &Key) -> Vec<&'a RegionName> {
+    let of_owner = key.owner().and_then(|owner| state.loss(owner));
+    let Some(first) = of_owner.and_then(|loss| loss.resolutions.first()) else {
+        return Vec::new();
+    };
+
+    state
+        .losses()
+        .filter(|loss| loss.resolutions.iter().any(|number| number > first))
+        .map(|loss| &loss.region)
+        .filter(|region| !state.is_witness(region))
+        .collect()
+}
+
 /// Whether a manager has no copy of the key, is lost, or was dismissed, restored or re-created.
 fn may_lack_grants(state: &State, key: &Key, manager: &RegionName) -> bool {
     let copy = key.multi_region.as_deref();
@@ -73,17 +90,21 @@ pub(crate) fn record_former_primaries(state: &State, changes: &mut Changes) {
     }
 
     for key in changes.keys_mut().filter(|key| key.owner().is_some()) {
-        let Some(former) = state.key(&key.name).and_then(|held| primary_of(held)) else {
-            continue;
-        };
-        if primary_of(key) == Some(former) || key.owner() == Some(former) {
-            continue;
-        }
+        // A handover's proof names its source, even if this copy has missed that region's own records.
+        let proofs = key.multi_region.iter().flat_map(|copy| &copy.proofs);
+        let mut primaries: Vec<RegionName> = proofs.map(|proof| proof.from.region.clone()).collect();
+        primaries.extend(state.key(&key.name).and_then(|held| primary_of(held)).cloned());
 
-        if let Some(link) = Arc::make_mut(key).link_mut()
-            && !link.former_primaries.contains(former)
-        {
-            link.former_primaries.push(former.clone());
+        for former in primaries {
+            let is_recorded = key
+                .link()
+                .is_some_and(|link| link.former_primaries.contains(&former));
+            if is_recorded || primary_of(key) == Some(&former) || key.owner() == Some(&former) {
+                continue;
+            }
+            if let Some(link) = Arc::make_mut(key).link_mut() {
+                link.former_primaries.push(former);
+            }
         }
     }
 }

@@ -342,6 +342,21 @@ fn partner_that_never_managed_a_key_adds_no_grant_after_the_failback() {
 }
 
 #[test]
+fn owner_accepts_the_grants_of_a_successor_whose_record_it_never_received() {
+    let (mut world, key, [first, second]) = granted();
+    promote(&mut world, OWNER, [1, 2]);
+    let of_successor = world.create_grant(PARTNER, key).unwrap();
+
+    world.regions[PARTNER].cut_off = true;
+    world.regions[OWNER].cut_off = false;
+    run_rounds(&mut world);
+    promote(&mut world, PARTNER, [0, 2]);
+
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[first, second, of_successor]);
+}
+
+#[test]
 fn loss_of_a_partner_lets_no_other_partner_add_grants() {
     let (mut world, key, _) = three_sites();
     world.regions[THIRD].cut_off = true;
