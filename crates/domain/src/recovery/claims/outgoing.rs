@@ -46,6 +46,12 @@ pub(crate) fn orphan_body<R: Reseal>(
         return Ok(body.map(|body| with_possession(body, possession)));
     }
 
+    // The primary of a protected key takes over only imported material that was used.
+    let unused = key.imported_pending().filter(|_| key.is_protected_import());
+    let materials = state
+        .materials_of(key.name, 0)
+        .map(|material| material.material_id);
+
     let claims = failover.claims && !failover.yielded_by.contains_key(&peer.name);
     Ok(claims.then(|| {
         ShipmentBody::Claim(Box::new(Claim {
@@ -53,7 +59,7 @@ pub(crate) fn orphan_body<R: Reseal>(
             takes_role: failover.would_take(),
             incarnation: copy.incarnation,
             stamp: copy.stamp(),
-            materials: state.materials_of(key.name, 0).map(|m| m.material_id).collect(),
+            materials: materials.filter(|id| Some(*id) != unused).collect(),
             replicas: match copy.role {
                 Role::Primary => copy
                     .replicas

@@ -152,6 +152,33 @@ fn revocations_hold_at_a_successor_that_missed_the_first_import() {
 }
 
 #[test]
+fn restored_owner_rejoins_with_pending_material_that_was_removed() {
+    let mut world = installation(1, 3, Some(2));
+    let key = world.create_external_key(OWNER, OWNER).unwrap();
+    for secret in [SECRET, b"the next material".as_slice()] {
+        import(&mut world, OWNER, key, secret, None).unwrap();
+    }
+    let backup = world.regions[OWNER].state.clone();
+
+    let material_id = backup.key(&key).unwrap().imported_pending();
+    let delete = DeleteImportedKeyMaterial { key, material_id };
+    world
+        .propose_now(OWNER, Command::DeleteImportedKeyMaterial(delete))
+        .unwrap();
+    world.protect(OWNER, true).unwrap();
+    world.converge();
+
+    restore(&mut world, OWNER, &backup);
+    world.recover_and_converge(&[OWNER]);
+    fail_back(&mut world);
+    assert_eq!(states(&world, &key)[OWNER], Some(Enabled));
+    assert_eq!(
+        world.regions[OWNER].state.key(&key).unwrap().imported_pending(),
+        None
+    );
+}
+
+#[test]
 fn rotation_waits_only_for_the_partners_commitment() {
     let (mut world, key, _) = imported(None);
     import(&mut world, OWNER, key, b"the next material", None).unwrap();
