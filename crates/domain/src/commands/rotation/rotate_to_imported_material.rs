@@ -5,6 +5,7 @@ use crate::limits::ON_DEMAND_ROTATIONS_MAX;
 use crate::model::error::StateProblem;
 use crate::model::key::{Key, KeyName, Material, RotationKind};
 use crate::model::rows::Row;
+use crate::multi_region::keys::protection::missing_copies;
 use crate::multi_region::keys::rotation::rotation_blocked_by;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::materials::import_of;
@@ -36,8 +37,11 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
         ));
     };
     check_on_demand_quota(held, arn, ON_DEMAND_ROTATIONS_MAX)?;
+
+    let mut uninformed = rotation_blocked_by(state, name);
+    uninformed.extend(missing_copies(state, held));
     if held.is_protected_import()
-        && let Some(partner) = rotation_blocked_by(state, name).first()
+        && let Some(partner) = uninformed.first()
     {
         return Err(KmsError::DependencyTimeout(format!(
             "{partner} does not know the new key material of key {} yet. Try again when that site responds, or \

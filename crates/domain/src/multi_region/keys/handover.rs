@@ -155,7 +155,13 @@ pub(crate) fn respond_to_handover(
     become_primary(&mut key, view, region, epoch);
     restart_waiting_period(state, &mut key);
     count_authz_change(held, &mut key);
-    reset_holders(state, changes, &key, &BTreeSet::from([view.from.clone()]));
+
+    // The owner of a protected key may have kept imported material that its successor has removed as unused.
+    let mut holders = BTreeSet::new();
+    if !key.is_protected_import() {
+        holders.insert(view.from.clone());
+    }
+    reset_holders(state, changes, &key, &holders);
     shared_change(state, changes, key);
     AcceptOutcome::Adopted {
         stamp: RecordStamp {
