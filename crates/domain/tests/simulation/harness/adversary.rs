@@ -91,6 +91,11 @@ impl World {
         let keys: Vec<Arc<Key>> = self.regions[victim]
             .state
             .keys()
+            // A restored copy from before its first import cannot verify a sender, as SECURITY.md states.
+            .filter(|key| {
+                let is_restored = key.multi_region.iter().any(|copy| copy.unconfirmed);
+                !(is_restored && key.is_protected_import() && key.current_material.is_none())
+            })
             .filter(|key| {
                 key.multi_region
                     .as_deref()
