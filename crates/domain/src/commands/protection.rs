@@ -3,7 +3,7 @@
 use super::Outcome;
 use super::keys::create_key;
 use super::kmip::add_replica;
-use crate::feature_level::PROTECTED_IMPORTS_LEVEL;
+use crate::feature_level::{MANAGEMENT_LEVEL, PROTECTED_IMPORTS_LEVEL};
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::history::{Dispute, DisputeKind, Edit};
 use crate::model::key::Key;
@@ -195,10 +195,17 @@ impl State {
     }
 }
 
+/// Finds a copy to release. After a failover, a copy must first follow this primary, or it would claim the key again.
 fn unwanted_copy<'a>(state: &State, key: &'a Key) -> Option<&'a RegionName> {
-    key.multi_region
-        .as_ref()?
-        .replicas
-        .keys()
-        .find(|region| is_unwanted(state, key, region))
+    let copy = key.multi_region.as_deref()?;
+    let has_failed_over = copy.epoch.generation() > 0 && state.has_level(MANAGEMENT_LEVEL);
+
+    for (region, replica) in copy.replicas.iter() {
+        let is_behind = replica.acknowledged.is_none() && replica.creation.is_none();
+        let is_awaited = has_failed_over && is_behind && state.is_member(region) && !state.is_lost(region);
+        if is_unwanted(state, key, region) && !is_awaited {
+            return Some(region);
+        }
+    }
+    None
 }

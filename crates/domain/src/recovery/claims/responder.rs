@@ -2,7 +2,7 @@
 
 use super::claim_rules::{ClaimRule, classify_claim};
 use crate::fault_injection::{Fault, is_injected};
-use crate::feature_level::{ROLLED_BACK_CHANGES_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
+use crate::feature_level::{MANAGEMENT_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
 use crate::limits::REPLICAS_PER_KEY_MAX;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Replica, ReplicaPhase};
@@ -153,6 +153,15 @@ fn rejoin_replica(
             if updated.replicas.len() < REPLICAS_PER_KEY_MAX || updated.replicas.contains_key(&region) {
                 updated.replicas.insert(region, replica);
             }
+        }
+
+        // An orphan may refuse a release, whose notice would hold up its record. It is released again afterwards.
+        let has_rejoined = updated
+            .replicas
+            .get(from)
+            .is_some_and(|replica| replica.incarnation == claim.incarnation);
+        if has_rejoined && held.owner().is_some() && state.has_level(MANAGEMENT_LEVEL) {
+            updated.abandoned.remove(from);
         }
     }
 
