@@ -14,7 +14,7 @@ use kms_domain::model::key::KeyName;
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::time::DAY_MS;
-use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
+use kms_domain::vocabulary::{AliasName, KeyReference};
 use kms_domain::{Command, KeyState, KmsError, Row, State};
 use std::sync::Arc;
 
@@ -109,19 +109,19 @@ fn successor_keeps_the_owners_aliases_apart_from_its_own() {
 #[test]
 fn alias_of_an_unprotected_key_stays_taken_until_the_dismissal() {
     let (mut world, protected, _) = protected();
-    let Command::CreateKey(mut create) = world.create_imported_key(OWNER) else {
-        unreachable!("create_imported_key returns CreateKey");
+
+    // A multi-Region key without replicas has no copy at the partner.
+    let Command::CreateKey(create) = world.create_key(OWNER) else {
+        unreachable!("create_key returns CreateKey");
     };
-    create.name.key_id = KeyId::uuid(create.name.key_id.bytes);
-    create.multi_region = None;
-    let imported = create.name;
+    let uncopied = create.name;
     let other = SetAlias {
         alias: "alias/other".parse().unwrap(),
         key: protected,
     };
     for command in [
         Command::CreateKey(create),
-        Command::CreateAlias(set_alias(imported)),
+        Command::CreateAlias(set_alias(uncopied)),
         Command::CreateAlias(other),
     ] {
         world.propose_now(OWNER, command).unwrap();
