@@ -6,6 +6,7 @@
 
 use crate::feature_level::SHARED_GRANTS_LEVEL;
 use crate::model::key::Key;
+use crate::multi_region::keys::epoch_chain::is_yield;
 use crate::state::copies::{is_known_to_hold, last_holders};
 use crate::vocabulary::RegionName;
 use crate::{Changes, State};
@@ -92,7 +93,8 @@ pub(crate) fn record_former_primaries(state: &State, changes: &mut Changes) {
     for key in changes.keys_mut().filter(|key| key.owner().is_some()) {
         // A handover's proof names its source, even if this copy has missed that region's own records.
         let proofs = key.multi_region.iter().flat_map(|copy| &copy.proofs);
-        let mut primaries: Vec<RegionName> = proofs.map(|proof| proof.from.region.clone()).collect();
+        let handovers = proofs.filter(|proof| !is_yield(proof));
+        let mut primaries: Vec<RegionName> = handovers.map(|proof| proof.from.region.clone()).collect();
         primaries.extend(state.key(&key.name).and_then(|held| primary_of(held)).cloned());
 
         for former in primaries {
