@@ -80,7 +80,9 @@ fn check_target(
     let holds_all = state
         .materials_of(key.name, 0)
         .all(|material| material.held_by.contains(&command.target));
-    if target.phase == ReplicaPhase::Creating || !holds_all {
+    // A successor that missed the first import has no material by which it could tell that the owner has rejoined.
+    let has_rejoined = !key.is_protected_import() || target.acknowledged.is_some();
+    if target.phase == ReplicaPhase::Creating || !holds_all || !has_rejoined {
         return Err(KmsError::InvalidState(target_arn, StateProblem::Creating));
     }
     if let Some(creating) = first_creating_replica(multi_region) {

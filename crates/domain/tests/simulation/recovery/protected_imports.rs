@@ -144,6 +144,8 @@ fn revocations_hold_at_a_successor_that_missed_the_first_import() {
         world.propose_now(PARTNER, Command::DisableKey(key)).unwrap();
     }
 
+    // This is too early, and must not start a handover that could never finish.
+    world.give_back(PARTNER);
     fail_back(&mut world);
     import(&mut world, OWNER, empty, SECRET, None).unwrap();
     for key in [missed, empty] {
