@@ -2,6 +2,7 @@
 //! that it has deleted the key or holds every material. A key that the owner merely lacks is given back to it.
 //! After the owner's dismissal, its successor takes its place. Its notices may arrive after the owner was recreated.
 
+use crate::feature_level::MANAGEMENT_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Tombstone};
 use crate::model::recovery::Abandonment;
@@ -20,6 +21,12 @@ pub(crate) fn accept_release(
     notice: &Abandonment,
     changes: &mut Changes,
 ) -> AcceptOutcome {
+    if is_overtaken(state, from, held, notice) {
+        return AcceptOutcome::Gone {
+            incarnation: notice.incarnation,
+        };
+    }
+
     let epoch = &notice.stamp.epoch;
     let follows_sender = |copy: &MultiRegion| copy.epoch.region == *from;
     let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held))
@@ -59,6 +66,19 @@ pub(crate) fn accept_release(
     AcceptOutcome::Gone {
         incarnation: notice.incarnation,
     }
+}
+
+/// Whether a successor reports a deletion, but another site has taken the key over since. The key stays. The notice is
+/// acknowledged, because the sender may never get a copy again, which would otherwise end it.
+fn is_overtaken(state: &State, from: &RegionName, held: &Key, notice: &Abandonment) -> bool {
+    let has_later_primary = held.multi_region.as_deref().is_some_and(|copy| {
+        copy.epoch.generation() > notice.stamp.epoch.generation() && copy.epoch.region != *from
+    });
+
+    has_later_primary
+        && notice.incarnation == Incarnation::ALL
+        && held.owner() != Some(from)
+        && state.has_level(MANAGEMENT_LEVEL)
 }
 
 /// Whether the primary in `region` has yet to acknowledge this replica's report of its imports and deletions.
