@@ -114,10 +114,16 @@ pub(super) fn recover(world: &mut World, here: usize, key: &KeyName, stored: &St
         }
     }
 
-    world
-        .propose_now(here, Command::RecoverKey(Box::new(command)))
-        .unwrap();
-    Ok(())
+    // A retiring site refuses every new key, although the recovery has passed its own checks.
+    match world.propose_now(here, Command::RecoverKey(Box::new(command))) {
+        Err(kms_domain::KmsError::DependencyTimeout(reason)) if reason.contains("is being retired") => {
+            Err(reason)
+        }
+        result => {
+            result.unwrap();
+            Ok(())
+        }
+    }
 }
 
 /// Restores a site, and waits for longer than any waiting period.
