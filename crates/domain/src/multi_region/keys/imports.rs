@@ -238,8 +238,10 @@ fn store_bytes(
     };
     if let Some(imported) = &mut material.imported {
         imported.expires = expiry(until);
-        // The sender has the bytes too, so they need not wait for a backup.
-        imported.imported_in.insert(view.from.clone());
+        // A successor keeps the bytes, so they need not wait for a backup. A primary relies only on reports.
+        if !state.has_role(key) {
+            imported.imported_in.insert(view.from.clone());
+        }
     }
     evict(changes, &material);
     changes.put(Row::Material(Arc::new(material)));
