@@ -59,6 +59,15 @@ pub(crate) fn is_known_to_hold(copy: &MultiRegion, region: &RegionName) -> bool 
     copy.replicas.contains_key(region) || last_holders(copy).any(|holder| holder == region)
 }
 
+/// Whether the primary `key` accepts a returning copy in `region` without proof of possession. That includes a released
+/// copy of an imported key, which has no material in common with the primary if both have made a first import.
+pub(crate) fn expects_copy_in(key: &Key, region: &RegionName) -> bool {
+    key.multi_region.as_deref().is_some_and(|copy| {
+        let is_released = key.is_protected_import() && copy.abandoned.contains_key(region);
+        copy.replicas.contains_key(region) || is_released
+    })
+}
+
 /// The regions that might have been the last primary: the recorded primary, and the target of a handover in
 /// progress.
 pub(crate) fn last_holders(copy: &MultiRegion) -> impl Iterator<Item = &RegionName> {

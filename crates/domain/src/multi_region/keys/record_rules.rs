@@ -14,7 +14,8 @@ use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    accepts_lost_materials, current_failover, has_newer_record, is_known_to_hold, lacks_material,
+    accepts_lost_materials, current_failover, expects_copy_in, has_newer_record, is_known_to_hold,
+    lacks_material,
 };
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Epoch, Incarnation, MaterialId, Principal, RegionName};
@@ -317,7 +318,7 @@ fn merges_lost_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: 
             let is_newer = has_newer_record(state, copy, &view.record.stamp);
             let proves_copy = (view.has_copy && state.has_level(READMISSION_LEVEL))
                 || (lacks_material(state, key) && is_newer);
-            state.has_role(key) && (proves_copy || copy.replicas.contains_key(view.from))
+            state.has_role(key) && (proves_copy || expects_copy_in(key, view.from))
         }
     };
     let accepts = accepts_lost_materials(state, key) || (key.is_protected_import() && state.has_role(key));

@@ -15,7 +15,8 @@ use crate::model::rows::Region;
 use crate::multi_region::keys::epoch_chain::{has_revoked_record, links};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    accepts_lost_materials, has_newer_record, is_known_to_hold, lacks_material, wants_lost_material,
+    accepts_lost_materials, expects_copy_in, has_newer_record, is_known_to_hold, lacks_material,
+    wants_lost_material,
 };
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Incarnation, MaterialId, RegionName};
@@ -218,7 +219,7 @@ impl ClaimCase<'_> {
             return ClaimRule::ReturnedNotPrimary;
         }
         // Only the lost primary may have known of the claimant's replica.
-        if !self.copy.replicas.contains_key(self.from) && !self.claimant_proves_copy() {
+        if !expects_copy_in(self.held, self.from) && !self.claimant_proves_copy() {
             return ClaimRule::ReturnedUnknown;
         }
         if self.claimant_has_new_materials() && !is_injected(Fault::ReturnedMaterialsAreIgnored) {

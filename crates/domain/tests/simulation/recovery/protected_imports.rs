@@ -11,8 +11,8 @@ use kms_domain::KeyState::{Disabled, Enabled, PendingImport};
 use kms_domain::model::command::{DeleteImportedKeyMaterial, PauseGrants};
 use kms_domain::model::key::KeyName;
 use kms_domain::state::{Gap, Stranded};
-use kms_domain::vocabulary::KeyOrigin;
 use kms_domain::vocabulary::time::DAY_MS;
+use kms_domain::vocabulary::{KeyOrigin, MaterialId};
 use kms_domain::{Command, KmsError, Reply, State};
 
 const OWNER: usize = 0;
@@ -359,6 +359,61 @@ fn material_of_a_rolled_back_rotation_can_be_imported_again() {
             material_id: used.unwrap()
         }
     );
+}
+
+/// Returns two sites without a witness, and a protected key before its first import.
+fn two_sites() -> (World, KeyName) {
+    let mut world = installation(1, 2, None);
+    world.allows_split_brain = true;
+    let key = world.create_external_key(OWNER, OWNER).unwrap();
+    world.protect(OWNER, true).unwrap();
+    world.converge();
+    (world, key)
+}
+
+/// Has `here` declare the other site lost, and take over its keys.
+fn take_over_alone(world: &mut World, here: usize) {
+    world.declare_others_lost(here);
+    world.settle_losses(here);
+}
+
+fn current_material(world: &World, here: usize, key: KeyName) -> MaterialId {
+    let held = world.regions[here].state.key(&key).unwrap();
+    held.current_material.unwrap()
+}
+
+/// Has the owner release the partner's copy and win the split brain. Panics unless it then has the bytes of `used`.
+fn assert_release_keeps(world: &mut World, key: KeyName, used: [MaterialId; 2]) {
+    world.protect(OWNER, false).unwrap();
+    assert!(world.maintain_protection(OWNER));
+
+    // The owner's second resolution ends the epoch that the partner has taken.
+    take_over_alone(world, OWNER);
+    world.settle_for(OWNER);
+    bring_back(world);
+
+    assert_eq!(states(world, &key), [Some(Enabled), None]);
+    assert_eq!(current_material(world, OWNER, key), used[OWNER]);
+    for id in used {
+        let material = world.regions[OWNER].state.material(&key, &id);
+        assert!(
+            material.is_some_and(|material| material.wrapped.is_some()),
+            "{id}"
+        );
+    }
+}
+
+#[test]
+fn released_partner_delivers_a_first_import_of_its_own() {
+    let (mut world, key) = two_sites();
+    world.regions[PARTNER].cut_off = true;
+    for (here, secret) in [(OWNER, SECRET), (PARTNER, b"other material".as_slice())] {
+        take_over_alone(&mut world, here);
+        import(&mut world, here, key, secret, None).unwrap();
+    }
+
+    let used = [OWNER, PARTNER].map(|here| current_material(&world, here, key));
+    assert_release_keeps(&mut world, key, used);
 }
 
 #[test]
