@@ -58,10 +58,11 @@ fn add_lost_imports(
     key: &mut Key,
     changes: &mut Changes,
 ) {
-    let unused = view.record.import.as_ref().and_then(|import| import.pending);
+    let pending = view.record.import.as_ref().and_then(|import| import.pending);
     let mut wanted = shipped.materials.to_vec();
     wanted.retain(|brought| {
-        Some(brought.material_id) != unused && wants_lost_material(state, key, &brought.material_id)
+        let is_used = Some(brought.material_id) != pending || brought.rotation_date.is_some();
+        is_used && wants_lost_material(state, key, &brought.material_id)
     });
 
     let lost = ShippedMaterials {

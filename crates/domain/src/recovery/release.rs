@@ -9,6 +9,7 @@ use crate::model::recovery::Abandonment;
 use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::rules::keys::remove_key;
+use crate::state::copies::unused_import;
 use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, State};
 use std::collections::BTreeMap;
@@ -47,9 +48,10 @@ pub(crate) fn accept_release(
         if notice.stamp < copy.stamp() {
             return AcceptOutcome::Stale { stamp: copy.stamp() };
         }
+        let unused = unused_import(state, held);
         let mut materials = state
             .materials_of(held.name, 0)
-            .filter(|own| held.imported_pending() != Some(own.material_id));
+            .filter(|own| unused != Some(own.material_id));
         if notice.incarnation != Incarnation::ALL
             && materials.any(|own| !notice.materials.contains(&own.material_id))
         {

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::feature_level::{DELETION_NOTICES_LEVEL, REFORM_COUNCIL_LEVEL};
-use crate::model::key::{Key, KeyName};
+use crate::model::key::{ImportTerm, Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::FailoverProgress;
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
@@ -101,13 +101,25 @@ pub(crate) fn accepts_lost_materials(state: &State, key: &Key) -> bool {
 /// Whether this copy would store a material that a returning region has.
 ///
 /// The primary of a protected key also stores a commitment, because the returning region may be the only one that knows
-/// which id its ciphertexts have. It does not if it has a term for that material, and has thus removed it as unused.
+/// which id its ciphertexts have. It does not if it has removed that material as unused: see [`has_ended_term`].
 pub(crate) fn wants_lost_material(state: &State, key: &Key, id: &MaterialId) -> bool {
-    let wants_commitment = || {
-        let has_term = key.import_terms().iter().any(|term| term.material_id == *id);
-        key.is_protected_import() && state.has_role(key) && !has_term
-    };
+    let wants_commitment =
+        || key.is_protected_import() && state.has_role(key) && !has_ended_term(state, key.import_terms(), id);
     state.material(&key.name, id).is_none() && (accepts_lost_materials(state, key) || wants_commitment())
+}
+
+/// Whether an imported material was deleted or has expired. Only then does a term without a row show that the primary has
+/// removed the material. Any other term may come from a site that has rotated to the material since.
+pub(crate) fn has_ended_term(state: &State, terms: &[ImportTerm], id: &MaterialId) -> bool {
+    terms
+        .iter()
+        .any(|term| term.material_id == *id && term.until <= state.log_time())
+}
+
+/// The pending imported material of a protected key, unless ciphertexts may depend on it.
+pub(crate) fn unused_import(state: &State, key: &Key) -> Option<MaterialId> {
+    let pending = state.material(&key.name, &key.imported_pending()?)?;
+    (key.is_protected_import() && !key.has_used(pending)).then_some(pending.material_id)
 }
 
 /// Whether this copy has no material, because it predates the first import into its key. Always false below

@@ -14,8 +14,8 @@ use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    accepts_lost_materials, current_failover, expects_copy_in, has_newer_record, is_known_to_hold,
-    lacks_material,
+    accepts_lost_materials, current_failover, expects_copy_in, has_ended_term, has_newer_record,
+    is_known_to_hold, lacks_material, unused_import,
 };
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Epoch, Incarnation, MaterialId, Principal, RegionName};
@@ -347,9 +347,9 @@ fn has_unknown_import(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
     let Some(import) = &view.record.import else {
         return false;
     };
+    let unused = unused_import(state, key);
     let is_unknown = |id: MaterialId| {
-        let has_term = import.terms.iter().any(|term| term.material_id == id);
-        !has_term && !import.materials.contains(&id) && key.imported_pending() != Some(id)
+        !has_ended_term(state, &import.terms, &id) && !import.materials.contains(&id) && unused != Some(id)
     };
 
     key.is_protected_import()

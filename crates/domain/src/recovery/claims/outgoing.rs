@@ -7,7 +7,7 @@ use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::outgoing::{possession_of, record_for, shared_record, with_possession};
 use crate::multi_region::peer_crypto::{PossessionContext, Reseal, ResealError};
-use crate::state::copies::current_failover;
+use crate::state::copies::{current_failover, unused_import};
 use std::collections::BTreeMap;
 
 /// Builds an orphan's shipment for `peer`: its record if the peer is behind, and otherwise its claim if the
@@ -47,7 +47,7 @@ pub(crate) fn orphan_body<R: Reseal>(
     }
 
     // The primary of a protected key takes over only imported material that was used.
-    let unused = key.imported_pending().filter(|_| key.is_protected_import());
+    let unused = unused_import(state, key);
     let materials = state
         .materials_of(key.name, 0)
         .map(|material| material.material_id);

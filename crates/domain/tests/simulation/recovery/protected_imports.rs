@@ -417,6 +417,44 @@ fn released_partner_delivers_a_first_import_of_its_own() {
 }
 
 #[test]
+fn owner_takes_used_material_that_it_knew_only_as_pending() {
+    let (mut world, key) = two_sites();
+    import(&mut world, OWNER, key, SECRET, None).unwrap();
+    world.converge();
+
+    // The partner becomes the primary, and the owner returns as its replica.
+    take_over_alone(&mut world, PARTNER);
+    world.settle_for(PARTNER);
+    world.converge();
+    for secret in [SECRET, b"the next material".as_slice()] {
+        import(&mut world, PARTNER, key, secret, None).unwrap();
+    }
+
+    // The record with the pending material arrives too late, so the owner keeps only its term.
+    take_over_alone(&mut world, OWNER);
+    let state = world.regions[PARTNER].state.clone();
+    world.ship_one(&state, PARTNER, OWNER, key.into());
+    world.deliver();
+    world.commit_all(OWNER);
+    world.regions[PARTNER].cut_off = true;
+    world.settle_network();
+
+    let pending = state.key(&key).unwrap().imported_pending().unwrap();
+    let owner = &world.regions[OWNER].state;
+    let terms = owner.key(&key).unwrap().import_terms();
+    assert!(terms.iter().any(|term| term.material_id == pending));
+    assert!(owner.material(&key, &pending).is_none());
+
+    take_over_alone(&mut world, PARTNER);
+    world
+        .propose_now(PARTNER, Command::RotateToImportedMaterial(key))
+        .unwrap();
+
+    let used = [OWNER, PARTNER].map(|here| current_material(&world, here, key));
+    assert_release_keeps(&mut world, key, used);
+}
+
+#[test]
 fn imported_keys_keep_the_invariants_and_converge() {
     run_seeds(|world| run_randomly_with(world, change_imports));
 }
