@@ -88,13 +88,17 @@ impl World {
     /// Picks one of the victim's keys for which the attacker has no legitimate claim to the primary role.
     fn foreign_key(&mut self, attacker: usize, victim: usize) -> Option<Arc<Key>> {
         let name = self.regions[attacker].name.clone();
-        let keys: Vec<Arc<Key>> = self.regions[victim]
-            .state
+        let state = &self.regions[victim].state;
+        let keys: Vec<Arc<Key>> = state
             .keys()
-            // A restored copy from before its first import cannot verify a sender, as SECURITY.md states.
+            // A restored copy from before its first import cannot verify a sender. It believes a partner, and any
+            // peer while its site is fenced.
             .filter(|key| {
                 let is_restored = key.multi_region.iter().any(|copy| copy.unconfirmed);
-                !(is_restored && key.is_protected_import() && key.current_material.is_none())
+                let partners = state.partners_of(key.name.account);
+                let is_believed =
+                    partners.is_some_and(|partners| partners.contains(&name)) || state.check_fence().is_err();
+                !(is_restored && is_believed && key.is_protected_import() && key.current_material.is_none())
             })
             .filter(|key| {
                 key.multi_region

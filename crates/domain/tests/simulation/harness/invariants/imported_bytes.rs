@@ -5,12 +5,12 @@
 //! - A key is usable only if it has the bytes of every material that is not pending.
 //! - A primary rotates only to material that was imported in every replica's region.
 //!
-//! A protected key differs: its owner receives bytes from a successor, a message can erase them, and it rotates without
-//! imports at its partners.
+//! A protected key differs: its owner receives the bytes that were imported at a successor, and it rotates without imports
+//! at its partners. A message erases bytes that were deleted, or a successor's bytes once the owner has received them.
 
 use super::{AppliedEntry, Invariant, copy_in, is_deleted, key_changes};
 use crate::simulation::harness::model_crypto::{commit, unwrap};
-use kms_domain::model::key::{Key, KeyName, Material};
+use kms_domain::model::key::{ImportTerm, Key, KeyName, Material};
 use kms_domain::model::multi_region::Role;
 use kms_domain::model::rows::{Row, RowChange};
 use kms_domain::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
@@ -21,6 +21,8 @@ use std::collections::BTreeSet;
 pub(crate) struct ImportedBytes {
     /// Every incarnation of a copy that ever had the bytes of a material.
     had: BTreeSet<(RegionName, Incarnation, KeyName, MaterialId)>,
+    /// Every site that ever had them, even before the key was protected.
+    sites: BTreeSet<(RegionName, KeyName, MaterialId)>,
 }
 
 impl Invariant for ImportedBytes {
@@ -31,7 +33,7 @@ impl Invariant for ImportedBytes {
                 self.check_arrival(entry, before, after)?;
             }
             if let Some(before) = before {
-                check_removal(entry, change, before, after)?;
+                self.check_removal(entry, change, before, after)?;
             }
         }
         for (before, after) in key_changes(entry) {
@@ -71,7 +73,7 @@ impl ImportedBytes {
         let held = before.and_then(|row| unwrap(here, row.wrapped.as_ref()?));
         if held.is_none_or(|secret| Some(secret) != unwrap(here, wrapped))
             && !matches!(entry.proposal.command, Command::ImportKeyMaterial(_))
-            && entry.here.state.key(&after.key).and_then(|key| key.owner()) != Some(here)
+            && !self.is_returned_to_owner(entry, after)
         {
             return Err(format!("imported material appeared in {here} without an import"));
         }
@@ -82,9 +84,69 @@ impl ImportedBytes {
                 "{here} holds material that does not match its commitment"
             ));
         }
+
+        self.sites.insert((here.clone(), after.key, after.material_id));
         if let Some(copy) = copy_in(entry.here, &after.key) {
             self.had
                 .insert((here.clone(), copy.incarnation, after.key, after.material_id));
+        }
+        Ok(())
+    }
+
+    fn site_had(&self, site: &RegionName, material: &Material) -> bool {
+        self.sites
+            .contains(&(site.clone(), material.key, material.material_id))
+    }
+
+    /// Whether the entry is a shipment to the key's owner from a site that had the bytes.
+    fn is_returned_to_owner(&self, entry: &AppliedEntry<'_>, material: &Material) -> bool {
+        let owner = entry.here.state.key(&material.key).and_then(|key| key.owner());
+        owner == Some(&entry.here.name) && sender(entry).is_some_and(|from| self.site_had(from, material))
+    }
+
+    /// Whether a message may erase the bytes of a protected key's material.
+    fn may_erase(&self, entry: &AppliedEntry<'_>, material: &Material) -> bool {
+        let Some(key) = entry.here.state.key(&material.key) else {
+            return false;
+        };
+        let Some(owner) = key.owner() else {
+            return false;
+        };
+        let until = key
+            .import_terms()
+            .iter()
+            .filter(|term| term.material_id == material.material_id && !term.is_superseded)
+            .map(|term| term.until)
+            .min();
+
+        // The owner does not store bytes that have expired by its own clock.
+        let has_expired = until.is_some_and(|until| {
+            entry
+                .regions
+                .iter()
+                .any(|region| until <= region.state.log_time())
+        });
+        let is_failback = sender(entry) == Some(owner) && (self.site_had(owner, material) || has_expired);
+        until == Some(ImportTerm::DELETED) || is_failback
+    }
+
+    fn check_removal(
+        &self,
+        entry: &AppliedEntry<'_>,
+        change: &RowChange,
+        before: &Material,
+        after: Option<&Material>,
+    ) -> Result<(), String> {
+        let by_message = matches!(
+            entry.proposal.command,
+            Command::AcceptShipment(_) | Command::NoteReceipt(_)
+        );
+        let bytes_only = before.wrapped.is_some() && after.is_some_and(|row| row.wrapped.is_none());
+        if by_message && bytes_only && !self.may_erase(entry, before) {
+            return Err(format!(
+                "a peer's message deleted the imported bytes of {:?}",
+                change.key
+            ));
         }
         Ok(())
     }
@@ -114,24 +176,12 @@ impl ImportedBytes {
     }
 }
 
-fn check_removal(
-    entry: &AppliedEntry<'_>,
-    change: &RowChange,
-    before: &Material,
-    after: Option<&Material>,
-) -> Result<(), String> {
-    let by_message = matches!(
-        entry.proposal.command,
-        Command::AcceptShipment(_) | Command::NoteReceipt(_)
-    );
-    let bytes_only = before.wrapped.is_some() && after.is_some_and(|row| row.wrapped.is_none());
-    if by_message && bytes_only && before.key.key_id.is_multi_region() {
-        return Err(format!(
-            "a peer's message deleted the imported bytes of {:?}",
-            change.key
-        ));
+/// The region whose shipment the entry accepts.
+fn sender<'a>(entry: &AppliedEntry<'a>) -> Option<&'a RegionName> {
+    match &entry.proposal.command {
+        Command::AcceptShipment(shipment) => Some(&shipment.from),
+        _ => None,
     }
-    Ok(())
 }
 
 fn check_usable_has_bytes(entry: &AppliedEntry<'_>, key: &Key) -> Result<(), String> {

@@ -71,9 +71,17 @@ impl Invariant for MaterialsOnlyGrow {
     }
 }
 
-/// Whether a failover has kept this copy of a protected key from learning that the material was current. The site that
-/// rotated to it keeps its row.
+/// Whether a failover has kept this copy of a protected key from learning that its pending material was current. The
+/// site that rotated to it keeps its row.
 fn has_missed_rotation(entry: &AppliedEntry<'_>, key: &KeyName, removed: Option<&Row>) -> bool {
-    let is_undated = matches!(removed, Some(Row::Material(material)) if material.rotation_date.is_none());
-    is_undated && !key.key_id.is_multi_region() && entry.here.state.generation() > 0
+    let Some(Row::Material(material)) = removed else {
+        return false;
+    };
+    let was_pending = key_changes(entry).filter_map(|(before, _)| before).any(|held| {
+        held.name == *key
+            && held.is_protected_import()
+            && held.imported_pending() == Some(material.material_id)
+    });
+
+    was_pending && material.rotation_date.is_none() && entry.here.state.generation() > 0
 }

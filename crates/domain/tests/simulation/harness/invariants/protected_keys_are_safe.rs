@@ -4,16 +4,17 @@
 //! waits for the full period before it deletes a key. Partners hide their copies, and witnesses have none.
 
 use super::{AppliedEntry, Invariant, key_changes};
-use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::key::{Key, KeyName, Material};
 use kms_domain::state::LossStatus;
 use kms_domain::vocabulary::{Incarnation, KeyReference, MaterialId, Timestamp};
-use kms_domain::{Command, Row, RowKey};
+use kms_domain::{Command, Row};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default, Clone)]
 pub(crate) struct ProtectedKeysAreSafe {
     deleted: BTreeSet<KeyName>,
-    released: BTreeSet<(KeyName, MaterialId)>,
+    /// The log time from which a release covers each material.
+    released: BTreeMap<(KeyName, MaterialId), Timestamp>,
     /// How often successors have scheduled each key's deletion.
     scheduled_by_successor: BTreeMap<KeyName, usize>,
     /// How often a message has scheduled it in each incarnation of the owner.
@@ -44,7 +45,7 @@ impl ProtectedKeysAreSafe {
             .insert((entry.here.region().incarnation, key.name), earliest);
     }
 
-    /// Records the materials that a primary has, or has removed as unused, while it releases a copy.
+    /// Records the materials that a primary has while it releases a copy, and those that are deleted or will expire.
     fn record_release(&mut self, entry: &AppliedEntry<'_>, key: &Key) {
         let state = &entry.here.state;
         if !state.is_active_primary(key) || key.multi_region.iter().all(|copy| copy.abandoned.is_empty()) {
@@ -53,10 +54,30 @@ impl ProtectedKeysAreSafe {
 
         let stored = state
             .materials_of(key.name, 0)
-            .map(|material| material.material_id);
-        let imported = key.import_terms().iter().map(|term| term.material_id);
-        self.released
-            .extend(stored.chain(imported).map(|id| (key.name, id)));
+            .map(|material| (material.material_id, Timestamp(0)));
+        let imported = key
+            .import_terms()
+            .iter()
+            .map(|term| (term.material_id, term.until));
+        for (id, time) in stored.chain(imported) {
+            let earliest = self.released.entry((key.name, id)).or_insert(time);
+            *earliest = time.min(*earliest);
+        }
+    }
+
+    /// Whether a partner may erase this row of `key`: a release covers it, or it has never been current.
+    fn may_erase(&self, entry: &AppliedEntry<'_>, key: &Key, material: &Material) -> bool {
+        let has_passed = |time: &Timestamp| {
+            entry
+                .regions
+                .iter()
+                .any(|region| *time <= region.state.log_time())
+        };
+        let released = self.released.get(&(material.key, material.material_id));
+        let is_unused =
+            key.imported_pending() == Some(material.material_id) && material.rotation_date.is_none();
+
+        released.is_some_and(has_passed) || is_unused
     }
 
     fn has_waited(&self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
@@ -121,10 +142,8 @@ impl Invariant for ProtectedKeysAreSafe {
                 }
                 (true, None) => {
                     self.deleted.contains(&name)
-                        || entry.changes.iter().all(|change| match change.key {
-                            RowKey::Material(of, id) => {
-                                self.released.contains(&(of, id)) || key.imported_pending() == Some(id)
-                            }
+                        || entry.changes.iter().all(|change| match &change.before {
+                            Some(Row::Material(material)) => self.may_erase(entry, key, material),
                             _ => true,
                         })
                 }

@@ -24,9 +24,11 @@ impl Invariant for RotatedMaterialIsHeld {
                     entry.here.name, key.name.key_id
                 ));
             }
-            // A first import is not a rotation, and waits for no other copy.
-            let previous = before.and_then(|held| held.current_material);
-            let became_current = previous.is_some_and(|previous| previous != current);
+            // The first import into a protected key is not a rotation, and waits for no other copy.
+            let became_current = before.is_some_and(|held| {
+                let is_first_import = held.current_material.is_none() && key.is_protected_import();
+                held.current_material != key.current_material && !is_first_import
+            });
             if !became_current || copy.role == Role::Replica || has_split_brain(entry.regions) {
                 continue;
             }
