@@ -56,7 +56,7 @@ named_rules! {
         /// A resolution has ended the record's epoch or the epoch that it offers. Refuse, unless this copy is
         /// claiming and the sender has a copy: a claimant must learn everything that other copies know. If
         /// this copy yielded under an earlier resolution that ended the epoch, the sender must prove
-        /// possession.
+        /// possession. For a protected imported key, it is enough that the sender is not lost, or has returned.
         EpochEnded(u64),
 
         // A copy exists here.
@@ -304,7 +304,11 @@ fn collects_ended_records(state: &State, view: &RecordView<'_>, key: &Key) -> bo
     // lacks.
     let ended_by = state.ended_by(&view.record.stamp.epoch);
     let is_late = ended_by.is_some_and(|ended| ended <= own.yielded_before);
-    let may_hold = view.has_copy || (is_known_to_hold(copy, view.from) && !is_late);
+
+    // The copies of an imported key may have no material in common, so that no proof can be verified. A region that has
+    // returned knows that it was lost.
+    let knows_of_loss = key.is_protected_import() && !state.is_lost(view.from);
+    let may_hold = view.has_copy || (is_known_to_hold(copy, view.from) && (!is_late || knows_of_loss));
     state.claim_status(key) == ClaimStatus::Claiming && (may_hold || is_confirmed_by(state, view, key, copy))
 }
 
