@@ -5,9 +5,10 @@
 use super::{AppliedEntry, Invariant, key_changes};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
+use kms_domain::model::grant::EndedGrants;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{GrantId, Incarnation};
-use kms_domain::{Command, RowKey};
+use kms_domain::{Command, Row, RowKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default, Clone)]
@@ -17,6 +18,8 @@ pub(crate) struct GrantsFollowKeys {
     /// Each revoked grant, with the incarnation of a region that revoked it.
     revoked: BTreeMap<(KeyName, GrantId), Incarnation>,
     erased: BTreeSet<KeyName>,
+    /// Each tombstone that was removed together with its key, with the incarnation of the region that removed it.
+    dropped: Vec<(EndedGrants, Incarnation)>,
 }
 
 impl Invariant for GrantsFollowKeys {
@@ -34,6 +37,12 @@ impl Invariant for GrantsFollowKeys {
         let incarnation = entry.here.region().incarnation;
         let is_received = matches!(entry.proposal.command, Command::AcceptGrant(_));
         for change in entry.changes {
+            if let (Some(Row::EndedGrants(range)), None) = (&change.before, &change.after)
+                && state.key(&range.key).is_none()
+            {
+                self.dropped.push((**range, incarnation));
+            }
+
             let RowKey::Grant(key, id) = change.key else {
                 continue;
             };
@@ -87,30 +96,57 @@ impl Invariant for GrantsFollowKeys {
                     return Err(format!("grant {id} on {key} is missing in {here}"));
                 }
             }
-            check_equal_to_primaries(region, regions)?;
+            self.check_equal_to_primaries(region, regions)?;
         }
         Ok(())
     }
 }
 
-fn check_equal_to_primaries(region: &SimRegion, regions: &[SimRegion]) -> Result<(), String> {
-    let state = &region.state;
-    for key in state
-        .keys()
-        .filter(|key| key.owner().is_some() && !key.was_destroyed())
-    {
-        let primary = &key.multi_region.as_ref().unwrap().epoch.region;
-        let other = &regions.iter().find(|other| other.name == *primary).unwrap().state;
+impl GrantsFollowKeys {
+    fn check_equal_to_primaries(&self, region: &SimRegion, regions: &[SimRegion]) -> Result<(), String> {
+        let state = &region.state;
+        for key in state
+            .keys()
+            .filter(|key| key.owner().is_some() && !key.was_destroyed())
+        {
+            let primary = &key.multi_region.as_ref().unwrap().epoch.region;
+            let manager = regions.iter().find(|other| other.name == *primary).unwrap();
+            let other = &manager.state;
 
-        let is_shared = state.shares_grants_with(primary) && other.shares_grants_with(&region.name);
-        let is_equal = state.grants_on(key.name).eq(other.grants_on(key.name))
-            && state.ended_grants(key.name).eq(other.ended_grants(key.name));
-        if is_shared && !is_equal {
-            return Err(format!(
-                "the grants on {} differ between {} and {primary}",
-                key.name, region.name
-            ));
+            let is_shared = state.shares_grants_with(primary) && other.shares_grants_with(&region.name);
+            let is_equal = state.grants_on(key.name).eq(other.grants_on(key.name))
+                && (state.ended_grants(key.name).eq(other.ended_grants(key.name))
+                    || self.lacks_only_dropped_tombstones(manager, state, key.name));
+            if is_shared && !is_equal {
+                return Err(format!(
+                    "the grants on {} differ between {} and {primary}",
+                    key.name, region.name
+                ));
+            }
         }
+        Ok(())
     }
-    Ok(())
+
+    /// Whether two copies differ only in tombstones that the primary removed when it erased an earlier copy of the
+    /// key. It does so once all its peers have them. A replica may keep them, and accept the earlier copy's receipt.
+    fn lacks_only_dropped_tombstones(&self, primary: &SimRegion, replica: &State, key: KeyName) -> bool {
+        let has_tombstone = |state: &State, id: GrantId| state.ended_range(key, id).is_some();
+        let was_dropped = |id: GrantId| {
+            self.dropped.iter().any(|(range, by)| {
+                *by == primary.region().incarnation
+                    && range.key == key
+                    && (range.first..=range.last).contains(&id)
+            })
+        };
+
+        let mut has_difference = false;
+        for (_, id) in self.revoked.keys().filter(|(name, _)| *name == key) {
+            match (has_tombstone(&primary.state, *id), has_tombstone(replica, *id)) {
+                (true, true) | (false, false) => {}
+                (false, true) if was_dropped(*id) => has_difference = true,
+                _ => return false,
+            }
+        }
+        has_difference
+    }
 }
