@@ -84,6 +84,12 @@ fn begin_incarnation(state: &State, key: &mut Key, command: &RecoverKey) {
     copy.epoch.counter = copy.epoch.counter.saturating_add(1);
     copy.epoch_promised = copy.epoch.counter;
     copy.shared_revision = copy.shared_revision.saturating_add(1);
+
+    // A site that missed a failover or a handover still needs its proofs. A handover that was only offered is void.
+    if let Some(deleted) = &command.key.multi_region {
+        let completed = deleted.proofs.iter().filter(|proof| proof.to <= deleted.epoch);
+        copy.proofs = completed.cloned().collect();
+    }
 }
 
 /// Keeps the disables and disputes of the deleted key. The recovery supersedes all its edits, so a copy from
