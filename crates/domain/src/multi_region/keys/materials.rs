@@ -252,6 +252,28 @@ pub(crate) fn forget_earlier_holdings(
     }
 }
 
+/// Records that the restored copy in `peer` holds the material `proven`, and that no other is known to be there.
+pub(crate) fn record_proven_holding(
+    state: &State,
+    changes: &mut Changes,
+    key: &KeyName,
+    peer: &RegionName,
+    proven: &MaterialId,
+) {
+    for material in state.materials_of(*key, 0) {
+        let mut after: Material = (**material).clone();
+        if material.material_id == *proven {
+            after.held_by.insert(peer.clone());
+        } else {
+            after.held_by.remove(peer);
+        }
+
+        if after != **material {
+            changes.put(Row::Material(Arc::new(after)));
+        }
+    }
+}
+
 /// Forgets which materials `peer` has acknowledged or imported, because its copy may no longer hold them.
 pub(crate) fn forget_holdings(state: &State, changes: &mut Changes, key: &Key, peer: &RegionName) {
     let ids = state

@@ -93,8 +93,15 @@ pub(crate) fn record_body<R: Reseal>(
             verifier: (&peer.name, peer.incarnation),
             resolution: newest,
         };
+
+        // If two sites have each made a first import, the replica's backup may lack the oldest material here.
         let oldest = state.materials_of(key.name, 0).next();
-        oldest.and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal))
+        let shared = state
+            .materials_of(key.name, 0)
+            .find(|material| key.is_protected_import() && material.held_by.contains(&peer.name));
+        shared
+            .or(oldest)
+            .and_then(|m| possession_of(state, region, key, &m.material_id, &context, reseal))
     } else {
         None
     };

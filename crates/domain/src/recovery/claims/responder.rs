@@ -9,7 +9,7 @@ use crate::model::multi_region::{AcceptOutcome, MultiRegion, Replica, ReplicaPha
 use crate::model::recovery::{Claim, FailoverProgress};
 use crate::model::rows::{Region, Row};
 use crate::multi_region::keys::incoming::{refused, refused_as_unlinked};
-use crate::multi_region::keys::materials::{forget_earlier_holdings, forget_holdings};
+use crate::multi_region::keys::materials::{forget_earlier_holdings, forget_holdings, record_proven_holding};
 use crate::multi_region::keys::protection::{believes_without_proof, convert_as_restored, may_have_copies};
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::keys::shared_change::shared_change;
@@ -91,7 +91,12 @@ pub(crate) fn respond_to_claim(
                 incarnation: copy.incarnation,
             }
         }
-        (ClaimRule::RestoredConfirmed, Some((_, copy))) => {
+        (ClaimRule::RestoredConfirmed, Some((held, copy))) => {
+            if held.is_protected_import()
+                && let Some(proof) = &claim.possession
+            {
+                record_proven_holding(state, changes, name, from, &proof.material_id);
+            }
             mark_dirty(state, changes, from, (*name).into());
             AcceptOutcome::Stale { stamp: copy.stamp() }
         }
