@@ -10,7 +10,7 @@ use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::rules::keys::remove_key;
 use crate::state::copies::unused_import;
-use crate::vocabulary::{Incarnation, RegionName};
+use crate::vocabulary::{Incarnation, MaterialId, RegionName};
 use crate::{Changes, State};
 use std::collections::BTreeMap;
 
@@ -49,9 +49,9 @@ pub(crate) fn accept_release(
             return AcceptOutcome::Stale { stamp: copy.stamp() };
         }
         let unused = unused_import(state, held);
-        let mut materials = state
-            .materials_of(held.name, 0)
-            .filter(|own| unused != Some(own.material_id));
+        let mut materials = state.materials_of(held.name, 0).filter(|own| {
+            unused != Some(own.material_id) && !has_expired_at(state, held, copy, from, &own.material_id)
+        });
         if notice.incarnation != Incarnation::ALL
             && materials.any(|own| !notice.materials.contains(&own.material_id))
         {
@@ -81,6 +81,20 @@ fn is_overtaken(state: &State, from: &RegionName, held: &Key, notice: &Abandonme
         && notice.incarnation == Incarnation::ALL
         && held.owner() != Some(from)
         && state.has_level(MANAGEMENT_LEVEL)
+}
+
+/// Whether this replica follows the primary in `region`, where an imported material has expired. The primary removes such
+/// a material if it is pending there, and only an orphan could send it back.
+fn has_expired_at(
+    state: &State,
+    held: &Key,
+    copy: &MultiRegion,
+    region: &RegionName,
+    id: &MaterialId,
+) -> bool {
+    let is_following = held.is_replica() && !state.is_orphan(copy) && copy.epoch.region == *region;
+    let mut terms = held.import_terms().iter();
+    is_following && terms.any(|term| term.material_id == *id && term.until <= state.log_time())
 }
 
 /// Whether the primary in `region` has yet to acknowledge this replica's report of its imports and deletions.

@@ -101,19 +101,19 @@ pub(crate) fn accepts_lost_materials(state: &State, key: &Key) -> bool {
 /// Whether this copy would store a material that a returning region has.
 ///
 /// The primary of a protected key also stores a commitment, because the returning region may be the only one that knows
-/// which id its ciphertexts have. It does not if it has removed that material as unused: see [`has_ended_term`].
+/// which id its ciphertexts have. It does not if a caller has deleted that material: see [`has_deletion_term`].
 pub(crate) fn wants_lost_material(state: &State, key: &Key, id: &MaterialId) -> bool {
     let wants_commitment =
-        || key.is_protected_import() && state.has_role(key) && !has_ended_term(state, key.import_terms(), id);
+        || key.is_protected_import() && state.has_role(key) && !has_deletion_term(key.import_terms(), id);
     state.material(&key.name, id).is_none() && (accepts_lost_materials(state, key) || wants_commitment())
 }
 
-/// Whether an imported material was deleted or has expired. Only then does a term without a row show that the primary has
-/// removed the material. Any other term may come from a site that has rotated to the material since.
-pub(crate) fn has_ended_term(state: &State, terms: &[ImportTerm], id: &MaterialId) -> bool {
+/// Whether a caller has deleted an imported material. Only then does the primary not take back a material whose row it
+/// lacks. After any other term, even an expired one, another site may have imported the material and rotated to it.
+pub(crate) fn has_deletion_term(terms: &[ImportTerm], id: &MaterialId) -> bool {
     terms
         .iter()
-        .any(|term| term.material_id == *id && term.until <= state.log_time())
+        .any(|term| term.material_id == *id && term.until == ImportTerm::DELETED)
 }
 
 /// The pending imported material of a protected key, unless ciphertexts may depend on it.

@@ -14,7 +14,7 @@ use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    accepts_lost_materials, current_failover, expects_copy_in, has_ended_term, has_newer_record,
+    accepts_lost_materials, current_failover, expects_copy_in, has_deletion_term, has_newer_record,
     is_known_to_hold, lacks_material, unused_import,
 };
 use crate::state::{ClaimStatus, CopyStatus};
@@ -353,7 +353,7 @@ fn has_unknown_import(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
     };
     let unused = unused_import(state, key);
     let is_unknown = |id: MaterialId| {
-        !has_ended_term(state, &import.terms, &id) && !import.materials.contains(&id) && unused != Some(id)
+        !has_deletion_term(&import.terms, &id) && !import.materials.contains(&id) && unused != Some(id)
     };
 
     key.is_protected_import()
