@@ -29,6 +29,8 @@ named_rules! {
         Fenced,
         /// The record offers the role, but a tombstone here has a later epoch. Reply `Stale`. After `Gone`
         /// the sender would resume as primary, although this region may have taken the role and passed it on.
+        /// The rule also applies if this region took the role as a protected key's owner, has deleted the
+        /// key, and still owes the sender its notice.
         OfferOutdated(&'a RecordStamp),
         /// A single-Region key has the same id here. Refuse. If the sender proves that it has a copy of that key, and this
 /// region was restored from before the conversion, convert the key first.
@@ -113,7 +115,7 @@ pub(super) fn classify_record<'a>(state: &'a State, view: &'a RecordView<'_>) ->
             return RecordRule::Fenced;
         }
         if let Some((offered, tombstone)) = offered.zip(state.tombstone(&view.key))
-            && tombstone.stamp.epoch.counter > offered.counter
+            && is_offer_outdated(state, view, offered, tombstone)
         {
             return RecordRule::OfferOutdated(&tombstone.stamp);
         }
@@ -122,6 +124,21 @@ pub(super) fn classify_record<'a>(state: &'a State, view: &'a RecordView<'_>) ->
         Some(key) => classify_for_copy(state, view, key),
         None => classify_without_copy(state, view),
     }
+}
+
+/// Whether the tombstone shows that the sender of an offer must not resume as primary.
+///
+/// If the owner took the role and then deleted the key, its notice ends the handover. A sender that resumed
+/// first would revive the key, in an epoch that the copies which followed the owner can never accept.
+fn is_offer_outdated(state: &State, view: &RecordView<'_>, offered: &Epoch, tombstone: &Tombstone) -> bool {
+    if tombstone.stamp.epoch.counter > offered.counter {
+        return true;
+    }
+
+    let is_owner = view.record.owner() == Some(&offered.region);
+    let has_deleted = tombstone.stamp.epoch == *offered && state.key(&view.key).is_none();
+    let owes_notice = tombstone.abandoned.get(view.from) == Some(&Incarnation::ALL);
+    is_owner && has_deleted && owes_notice && state.has_level(MANAGEMENT_LEVEL)
 }
 
 fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<Key>) -> RecordRule<'a> {
