@@ -24,8 +24,8 @@ pub enum Reason {
     Disputed,
     /// Denied: the resource belongs to another account, which does not grant the caller access.
     OtherAccount,
-    /// Denied: the caller's credentials are no longer valid. The access key is unknown, inactive or has
-    /// changed since the signature was verified, the session has expired, or the user or role was deleted.
+    /// Denied: the caller's credentials are no longer valid. The access key is unknown or inactive, its user
+    /// was renamed during the call, the session has expired, or the user or role was deleted.
     AccessKeyEnded,
     /// Denied: a user's temporary credentials cannot call IAM.
     UserSessionCallsIam,

@@ -100,11 +100,9 @@ fn caller_denial(state: &State, context: &Context) -> Option<Reason> {
     match caller {
         // An operator belongs to no account and is authenticated only by a certificate.
         Caller::Operator(_) => return None,
-        Caller::AccessKey {
-            principal,
-            id,
-            revision,
-        } if !access_key_is_valid(state, principal, id, *revision) => return Some(Reason::AccessKeyEnded),
+        Caller::AccessKey { principal, id } if !access_key_is_valid(state, principal, id) => {
+            return Some(Reason::AccessKeyEnded);
+        }
         Caller::Session(session) if session.expires_at <= now => return Some(Reason::AccessKeyEnded),
         Caller::KmipClient { principal, user }
             if state
@@ -153,11 +151,12 @@ pub fn is_blocked(state: &State, context: &Context) -> bool {
     all.iter().flatten().any(is_listed)
 }
 
-fn access_key_is_valid(state: &State, principal: &Principal, id: &AccessKeyId, revision: u64) -> bool {
-    state.access_key(id).is_some_and(|row| {
-        let is_same = row.revision == revision && state.principal_of(row) == *principal;
-        row.status == AccessKeyStatus::Active && is_same
-    })
+/// Whether the access key is active and still authenticates `principal`. Its row may have changed since the
+/// signature was verified, as it does in a failover. That is harmless, because an id never gets another secret.
+fn access_key_is_valid(state: &State, principal: &Principal, id: &AccessKeyId) -> bool {
+    state
+        .access_key(id)
+        .is_some_and(|row| row.status == AccessKeyStatus::Active && state.principal_of(row) == *principal)
 }
 
 /// An account without a row counts as active: it was never created here, so it cannot have been disabled.

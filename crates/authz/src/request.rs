@@ -27,8 +27,6 @@ pub enum Caller {
         principal: Principal,
         /// The access key id.
         id: AccessKeyId,
-        /// The revision of the access key's row when the signature was verified.
-        revision: u64,
     },
     /// A caller that signed the request with temporary credentials and presented a valid session token.
     Session(Arc<Session>),

@@ -239,11 +239,10 @@ fn access_key_id() -> AccessKeyId {
     AccessKeyId::from_random([7; 10])
 }
 
-fn signer(revision: u64) -> Caller {
+fn signer() -> Caller {
     Caller::AccessKey {
         principal: USER.parse().expect("principal"),
         id: access_key_id(),
-        revision,
     }
 }
 
@@ -283,29 +282,25 @@ fn denied(reason: Reason) -> (Verdict, Vec<Reason>) {
 #[test]
 fn active_access_key_administers_only_its_own_account() {
     let identities = Identities::new();
-    assert_eq!(identities.decide(&signer(1)), allowed());
+    assert_eq!(identities.decide(&signer()), allowed());
     let foreign = Resource::AbsentKey(key_of("999999999999"));
-    let decision = decide(&identities.state, &signer(1), vec![foreign]);
+    let decision = decide(&identities.state, &signer(), vec![foreign]);
     assert_eq!(decision.reasons, [Reason::OtherAccount]);
 }
 
 #[test]
-fn inactive_or_changed_access_key_is_denied() {
+fn access_key_is_denied_only_while_inactive_or_deleted() {
     let mut identities = Identities::new();
     let ended = denied(Reason::AccessKeyEnded);
-    assert_eq!(identities.decide(&signer(0)), ended);
     identities.set_access_key(false);
-    for revision in [1, 2] {
-        assert_eq!(identities.decide(&signer(revision)), ended);
-    }
+    assert_eq!(identities.decide(&signer()), ended);
     identities.set_access_key(true);
-    assert_eq!(identities.decide(&signer(1)), ended);
-    assert_eq!(identities.decide(&signer(3)), allowed());
+    assert_eq!(identities.decide(&signer()), allowed());
     identities.run(Command::DeleteAccessKey(access_key_id()));
-    assert_eq!(identities.decide(&signer(4)), ended);
+    assert_eq!(identities.decide(&signer()), ended);
     let nobody = State::default();
     let own = Resource::Account(account("111122223333"));
-    let decision = decide(&nobody, &signer(1), vec![own]);
+    let decision = decide(&nobody, &signer(), vec![own]);
     assert_eq!(decision.reasons, [Reason::AccessKeyEnded]);
 }
 
@@ -315,7 +310,6 @@ fn access_key_is_denied_for_another_principal() {
     let other = Caller::AccessKey {
         principal: "arn:aws:iam::111122223333:user/other".parse().expect("principal"),
         id: access_key_id(),
-        revision: 1,
     };
     assert_eq!(identities.decide(&other), denied(Reason::AccessKeyEnded));
 }
@@ -324,11 +318,11 @@ fn access_key_is_denied_for_another_principal() {
 fn disabled_or_deleted_account_denies_all_callers() {
     let mut identities = Identities::new();
     identities.set_account(false);
-    for caller in [signer(1), administrator()] {
+    for caller in [signer(), administrator()] {
         assert_eq!(identities.decide(&caller), denied(Reason::AccountNotActive));
     }
     identities.set_account(true);
-    for caller in [signer(1), administrator()] {
+    for caller in [signer(), administrator()] {
         assert_eq!(identities.decide(&caller), allowed());
     }
     identities.set_access_key(false);
@@ -347,9 +341,11 @@ fn invalid_signer_gets_authentication_error_not_access_denied() {
         let denied = try_authorize(&identities.state, caller, vec![own]).expect_err("denied");
         KmsError::from(denied)
     };
-    assert_eq!(refusal(&identities, &signer(9)), KmsError::AccessKeyEnded);
+    identities.set_access_key(false);
+    assert_eq!(refusal(&identities, &signer()), KmsError::AccessKeyEnded);
+    identities.set_access_key(true);
     identities.set_account(false);
-    assert_eq!(refusal(&identities, &signer(1)), KmsError::AccessKeyEnded);
+    assert_eq!(refusal(&identities, &signer()), KmsError::AccessKeyEnded);
     let certificate = refusal(&identities, &administrator());
     assert_eq!(certificate.exception(), "AccessDeniedException");
 }
@@ -364,9 +360,9 @@ fn guard_lists_access_key_and_account_even_if_absent() {
         (guard.access_keys, guard.accounts)
     };
     let read = (vec![(access_key_id(), Some(1))], vec![(id, Some(1))]);
-    assert_eq!(guard_of(&identities.state, &signer(1)), read);
+    assert_eq!(guard_of(&identities.state, &signer()), read);
     let absent = (vec![(access_key_id(), None)], vec![(id, None)]);
-    assert_eq!(guard_of(&State::default(), &signer(1)), absent);
+    assert_eq!(guard_of(&State::default(), &signer()), absent);
     let certificate = (Vec::new(), vec![(id, Some(1))]);
     assert_eq!(guard_of(&identities.state, &administrator()), certificate);
 }

@@ -133,7 +133,6 @@ impl Authenticator {
             caller: Caller::AccessKey {
                 principal: state.principal_of(access_key),
                 id: access_key.id,
-                revision: access_key.revision,
             },
             timed_view: Some(timed_view),
         })
@@ -150,7 +149,6 @@ impl Authenticator {
             caller: Caller::AccessKey {
                 principal: state.principal_of(access_key),
                 id: access_key.id,
-                revision: access_key.revision,
             },
             timed_view: None,
         })

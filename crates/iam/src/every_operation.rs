@@ -192,7 +192,6 @@ impl Account<'_> {
             CallerKind::User => Caller::AccessKey {
                 principal: format!("arn:aws:iam::{OWNER}:user/x").parse().unwrap(),
                 id: key_id(),
-                revision: 1,
             },
             CallerKind::Role => Caller::Session(Arc::new(Session {
                 id: AccessKeyId::temporary([2; 10]),

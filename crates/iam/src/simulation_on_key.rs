@@ -217,7 +217,6 @@ fn caller_as(state: &State, principal: &IamResource, now: Timestamp) -> Result<C
         return Ok(Caller::AccessKey {
             principal: state.principal_of(key),
             id: key.id,
-            revision: key.revision,
         });
     }
     let session = Session::simulated(principal, SESSION_NAME, Issuer::ThisRegion, now)?;

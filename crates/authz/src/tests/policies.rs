@@ -13,7 +13,7 @@ mod protected_keys;
 mod simulation;
 mod stale_guards;
 
-use super::{Identities, access_key_id, account, request, signer};
+use super::{Identities, access_key_id, account, request};
 use crate::key_policy::{default_policy, display_policy, display_principals, read_policy, stored_policy};
 use crate::{Action, Caller, Context, Federated, Reason, Resource, Session, Verdict, authorize, evaluate};
 use kms_domain::model::command::{CreateKey, EndGrant, NewMaterial, PutKeyPolicy, RaiseFeatureLevel};
@@ -103,8 +103,11 @@ impl Account {
     }
 
     fn caller(&self) -> Caller {
-        let revision = self.state().access_key(&access_key_id()).expect("a row").revision;
-        signer(revision)
+        let row = self.state().access_key(&access_key_id()).expect("a row");
+        Caller::AccessKey {
+            principal: row.principal.clone(),
+            id: row.id,
+        }
     }
 
     fn reasons(&self, caller: &Caller, action: Action, context: &[(&str, &str)]) -> Vec<Reason> {

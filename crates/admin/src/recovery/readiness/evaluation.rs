@@ -135,7 +135,6 @@ impl<'s> Outage<'s> {
                 let caller = Caller::AccessKey {
                     principal: self.state.principal_of(key),
                     id,
-                    revision: key.revision,
                 };
                 (key.user.and_then(|user| self.state.iam_resource(&user)), caller)
             }
