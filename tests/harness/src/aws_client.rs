@@ -2,7 +2,7 @@
 
 use crate::aws_profiles::AwsCredentials;
 use crate::cluster::{Cluster, Endpoint};
-use anyhow::Context;
+use anyhow::{Context, ensure};
 pub use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{PayloadChecksumKind, SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
@@ -17,9 +17,29 @@ use serde_json::Value;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+
+const CONTINUE: &str = "HTTP/1.1 100 Continue\r\n\r\n";
+
+/// A call whose body has not been sent. The node waits for it for `limits.http_body_ms_max`.
+pub struct BegunCall {
+    socket: TcpStream,
+    body: String,
+}
+
+impl BegunCall {
+    /// Sends the body, and returns the response or the error.
+    pub async fn finish(mut self) -> anyhow::Result<Value> {
+        self.socket.write_all(self.body.as_bytes()).await?;
+
+        let mut response = String::new();
+        self.socket.read_to_string(&mut response).await?;
+        let (_, body) = response.split_once("\r\n\r\n").context("no response")?;
+        parse_response(body)
+    }
+}
 
 /// A client of one region.
 pub struct AwsClient {
@@ -92,6 +112,37 @@ impl AwsClient {
             .await
     }
 
+    /// Sends only the head of a KMS call, without TLS. Returns when the node asks for the body, which it does
+    /// after it has looked up the caller's credentials.
+    pub async fn begin_kms(
+        &self,
+        caller: &Credentials,
+        operation: &str,
+        body: &Value,
+    ) -> anyhow::Result<BegunCall> {
+        let mut request = self
+            .post()
+            .header("content-type", "application/x-amz-json-1.1")
+            .header("x-amz-target", format!("TrentService.{operation}"))
+            .body(body.to_string())?;
+        self.sign(&mut request, caller, "kms")?;
+
+        let mut head = "POST / HTTP/1.1\r\nconnection: close\r\nexpect: 100-continue\r\n".to_owned();
+        for (name, value) in request.headers() {
+            head += &format!("{name}: {}\r\n", value.to_str()?);
+        }
+        let body = request.into_body();
+        head += &format!("content-length: {}\r\n\r\n", body.len());
+
+        let mut socket = TcpStream::connect(&self.host).await?;
+        socket.write_all(head.as_bytes()).await?;
+        let mut interim = [0; CONTINUE.len()];
+        socket.read_exact(&mut interim).await?;
+        let interim = String::from_utf8_lossy(&interim);
+        ensure!(interim == CONTINUE, "{operation} got {interim}");
+        Ok(BegunCall { socket, body })
+    }
+
     /// Calls CloudTrail's LookupEvents and returns its response or its error.
     pub async fn lookup_events(&self, caller: &Credentials, body: &Value) -> anyhow::Result<Value> {
         self.json(caller, "cloudtrail", "CloudTrail_20131101.LookupEvents", body)
@@ -109,11 +160,7 @@ impl AwsClient {
             ("content-type", "application/x-amz-json-1.1"),
             ("x-amz-target", target),
         ];
-        let response = self.raw(caller, service, &headers, &body.to_string()).await?;
-        if response.is_empty() {
-            return Ok(serde_json::json!({}));
-        }
-        Ok(serde_json::from_str(&response)?)
+        parse_response(&self.raw(caller, service, &headers, &body.to_string()).await?)
     }
 
     /// Signs and sends any body with these headers, and returns the body of the response.
@@ -213,6 +260,13 @@ impl AwsClient {
             None => exchange(socket, request).await,
         }
     }
+}
+
+fn parse_response(body: &str) -> anyhow::Result<Value> {
+    if body.is_empty() {
+        return Ok(serde_json::json!({}));
+    }
+    Ok(serde_json::from_str(body)?)
 }
 
 fn exchange(

@@ -1,6 +1,7 @@
 //! The ordinary keys of a protected account, in two sites with a witness.
 
 mod approvals;
+mod credentials;
 mod dismissal;
 mod disputes;
 mod grants;

@@ -38,7 +38,7 @@ impl Sites {
         self.protect(SUCCESSOR).await
     }
 
-    async fn fail_over(&self) -> anyhow::Result<()> {
+    pub(super) async fn fail_over(&self) -> anyhow::Result<()> {
         self.kill(LOST)?;
         self.promote().await
     }
@@ -59,7 +59,7 @@ impl Sites {
         Ok(())
     }
 
-    async fn fail_back(&self) -> anyhow::Result<()> {
+    pub(super) async fn fail_back(&self) -> anyhow::Result<()> {
         self.prints(&format!("-c {SUCCESSOR} disaster give-back {LOST} --yes"), "")
             .await
     }
