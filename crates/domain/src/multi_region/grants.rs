@@ -12,7 +12,7 @@ pub(crate) mod queue;
 pub(crate) mod senders;
 
 use crate::feature_level::SHARED_GRANTS_LEVEL;
-use crate::limits::ENDED_RANGES_PER_KEY_MAX;
+use crate::limits::{ENDED_RANGES_PER_KEY_MAX, GRANTS_PER_KEY_MAX};
 use crate::model::grant::EndedGrants;
 use crate::model::key::Key;
 use crate::model::rows::{Row, RowKey};
@@ -20,9 +20,27 @@ use crate::vocabulary::GrantId;
 use crate::{Changes, State};
 use std::sync::Arc;
 
+/// Maximum number of tombstones on a key that is not converted. Its grants have random ids, so they never merge.
+const UNCONVERTED_RANGES_PER_KEY_MAX: u64 = GRANTS_PER_KEY_MAX;
+
 /// Whether the key's grants replicate.
 pub(crate) fn has_shared_grants(state: &State, key: &Key) -> bool {
     key.owner().is_some() && state.has_level(SHARED_GRANTS_LEVEL)
+}
+
+/// Whether the end of a grant leaves a tombstone, because the key has copies or is about to be converted.
+///
+/// The keys of a protected account are converted in the background. A restored region may also have converted any key
+/// after its backup, and learns of that only while it is fenced.
+pub(crate) fn needs_tombstone(state: &State, key: &Key) -> bool {
+    if !state.is_convertible(key) {
+        return has_shared_grants(state, key);
+    }
+
+    let may_be_converted = state.is_protected(key.name.account) || state.check_fence().is_err();
+    may_be_converted
+        && state.has_level(SHARED_GRANTS_LEVEL)
+        && state.ended_range_count(&key.name) < UNCONVERTED_RANGES_PER_KEY_MAX
 }
 
 /// The id that continues this region's series of grants on a key, if there is one and the id is unused.

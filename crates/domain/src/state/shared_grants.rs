@@ -33,7 +33,7 @@ impl State {
         rows.map(|(_, range)| **range)
     }
 
-    /// The range that contains a grant, if it was revoked or retired while its key was protected.
+    /// The range that contains a grant, if its revocation or retirement has left a tombstone.
     pub fn ended_range(&self, key: KeyName, id: GrantId) -> Option<EndedGrants> {
         let nearest = self.ended_grants_until(key, id).next_back();
         nearest.filter(|range| id <= range.last)

@@ -4,7 +4,7 @@ use crate::commands::Outcome;
 use crate::model::command::EndGrant;
 use crate::model::grant::EndedGrants;
 use crate::model::rows::RowKey;
-use crate::multi_region::grants::{end_range, has_shared_grants};
+use crate::multi_region::grants::{end_range, needs_tombstone};
 use crate::rules::keys::replace_key;
 use crate::{Changes, KmsError, Reply, State};
 
@@ -18,7 +18,7 @@ pub(crate) fn handle(state: &State, command: &EndGrant) -> Outcome {
     changes.remove(RowKey::Grant(command.key, command.id));
     if let Some(key) = state.key(&command.key) {
         replace_key(&mut changes, key, crate::model::key::Key::raise_authz_revision);
-        if has_shared_grants(state, key) {
+        if needs_tombstone(state, key) {
             end_range(state, &mut changes, EndedGrants::only(command.key, command.id));
         }
     }

@@ -7,7 +7,6 @@ use super::successors::dismiss_owner;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use kms_domain::Command;
 use kms_domain::feature_level::{PROTECTION_LEVEL, SHARED_GRANTS_LEVEL};
 use kms_domain::limits::GRANTS_QUEUED_PER_ENTRY_MAX;
 use kms_domain::model::grant::Grant;
@@ -15,6 +14,7 @@ use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{GrantRecord, GrantShipment};
 use kms_domain::state::Gap;
 use kms_domain::vocabulary::GrantId;
+use kms_domain::{Command, State};
 use std::collections::BTreeSet;
 
 const OWNER: usize = 0;
@@ -30,6 +30,19 @@ fn granted() -> (World, KeyName, [GrantId; 2]) {
     world.converge();
     assert_both_have(&world, key, &ids);
     (world, key, ids)
+}
+
+/// Like [`granted`], for an account whose protection has just been turned on, so that the key is not converted yet.
+/// Also returns a backup of the owner from before that.
+fn granted_before_conversion() -> (World, KeyName, [GrantId; 2], State) {
+    let mut world = installation(1, 3, Some(2));
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    let ids = [(); 2].map(|()| world.create_grant(OWNER, key).unwrap());
+    let backup = world.regions[OWNER].state.clone();
+
+    world.protect(OWNER, true).unwrap();
+    assert!(world.regions[OWNER].state.key(&key).unwrap().owner().is_none());
+    (world, key, ids, backup)
 }
 
 const UPGRADE: Levels = Levels::Range {
@@ -147,6 +160,45 @@ fn restored_site_stays_fenced_until_its_grants_are_current() {
             assert_both_have(&world, key, &[kept, newer, newest]);
         }
     }
+}
+
+#[test]
+fn revocation_before_the_conversion_survives_a_restore() {
+    let (mut world, key, [revoked, kept], backup) = granted_before_conversion();
+    world.end_grant(OWNER, key, revoked).unwrap();
+    let newer = world.create_grant(OWNER, key).unwrap();
+    world.converge();
+    assert!(!reports_gap(&world, key));
+
+    restore(&mut world, OWNER, &backup);
+    assert!(lifts_fence(&mut world, OWNER));
+    assert_both_have(&world, key, &[kept, newer]);
+
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[kept, newer]);
+}
+
+/// An operator applies a lost revocation while the restored owner does not know that the key has a copy.
+#[test]
+fn revocation_behind_the_fence_reaches_an_unknown_copy() {
+    let (mut world, key, [revoked, kept], backup) = granted_before_conversion();
+    world.converge();
+
+    restore(&mut world, OWNER, &backup);
+    world.end_grant(OWNER, key, revoked).unwrap();
+    assert!(lifts_fence(&mut world, OWNER));
+    assert_eq!(live(&world, OWNER, key), [kept].into());
+
+    fail_back(&mut world);
+    assert_both_have(&world, key, &[kept]);
+}
+
+#[test]
+fn grants_of_an_unprotected_account_leave_no_tombstones() {
+    let (mut world, key, [revoked, _], _) = granted_before_conversion();
+    world.protect(OWNER, false).unwrap();
+    world.end_grant(OWNER, key, revoked).unwrap();
+    assert_eq!(world.regions[OWNER].state.ended_grants(key).count(), 0);
 }
 
 #[test]

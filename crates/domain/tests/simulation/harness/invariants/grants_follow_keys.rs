@@ -46,12 +46,17 @@ impl Invariant for GrantsFollowKeys {
             let RowKey::Grant(key, id) = change.key else {
                 continue;
             };
-            if state.key(&key).is_none_or(|key| key.owner().is_none()) {
+            // A grant can leave a tombstone before its key is converted.
+            let has_tombstone = state.ended_range(key, id).is_some();
+            if state
+                .key(&key)
+                .is_none_or(|key| key.owner().is_none() && !has_tombstone)
+            {
                 continue;
             }
 
             let is_live = change.after.is_some();
-            if is_live == state.ended_range(key, id).is_some() {
+            if is_live == has_tombstone {
                 return Err(format!(
                     "{here} revived grant {id}, or removed it without a tombstone"
                 ));
