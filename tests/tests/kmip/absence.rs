@@ -1,5 +1,6 @@
 //! A region reports that an object is absent only if the other regions confirm it.
 
+use super::regions::wait_for_state;
 use super::*;
 use kms_domain::feature_level::KMIP_LEVEL;
 use kms_harness::aws_profiles::OTHER_ACCOUNT;
@@ -109,10 +110,16 @@ async fn plan_pair(test: &str) -> anyhow::Result<TestCluster> {
 async fn lagging_or_newly_isolated_region_never_answers_not_found() -> anyhow::Result<()> {
     let (cluster, links) = start_council("kmip-lagging").await?;
     let user = User::add(&cluster, "orders")?;
-    let old = user.register(&[]).await?;
+    let (kept, destroyed) = (user.register(&[]).await?, user.register(&[]).await?);
+
+    // A Get can be forwarded, so it does not show that a region has its own copy.
     for region in [SECOND, THIRD] {
-        user.wait_until_found(region, &old).await?;
+        for id in [&kept, &destroyed] {
+            wait_for_state(&cluster, region, id, "PreActive").await?;
+            user.wait_until_found(region, id).await?;
+        }
     }
+
     links.from_to(REGION, THIRD)?.iter().for_each(FaultProxy::cut);
     let id = user.register(&[name(NAME), group()]).await?;
     user.wait_until_found(THIRD, &id).await?;
@@ -120,14 +127,18 @@ async fn lagging_or_newly_isolated_region_never_answers_not_found() -> anyhow::R
         assert!(user.connect(THIRD).await?.locate(&[filter]).await?.contains(&id));
     }
 
-    // The third region's outdated copy does not hide a destruction.
-    user.connect(REGION).await?.call(on(&old, Destroy, [])).await?;
-    user.wait_until_absent(SECOND, &old, "free").await?;
+    // The third region's outdated copy does not hide a destruction, which its heartbeats then fetch from the second.
+    user.connect(REGION)
+        .await?
+        .call(on(&destroyed, Destroy, []))
+        .await?;
+    user.wait_until_absent(SECOND, &destroyed, "free").await?;
+    wait_for_state(&cluster, THIRD, &destroyed, "Destroyed").await?;
 
     user.wait_until_absent(THIRD, UNUSED_ID, "free").await?;
     links.cut_off(THIRD);
     user.assert_never_absent(THIRD, &id, "cannot be reached").await?;
-    user.wait_until_found(THIRD, &old).await?;
+    user.wait_until_found(THIRD, &kept).await?;
     cluster.passed();
     Ok(())
 }

@@ -42,7 +42,12 @@ async fn register(user: &User<'_>, region: &str, byte: u8, text: &str) -> anyhow
 }
 
 /// Waits until a region's own copy of an object is in this state.
-async fn wait_for_state(cluster: &TestCluster, region: &str, id: &str, state: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_for_state(
+    cluster: &TestCluster,
+    region: &str,
+    id: &str,
+    state: &str,
+) -> anyhow::Result<()> {
     until(state, SETTLED, || async {
         let shown = cluster.kmsctl(&["--context", region, "--output", "json", "kmip", "show", id])?;
         anyhow::ensure!(shown.contains(&format!("{state:?}")), "{shown}");
