@@ -1,6 +1,7 @@
 //! Access control: policies, IAM, STS and web identity.
 
 mod access_keys;
+mod cached_sessions;
 mod home_region_loss;
 mod iam_forwarding;
 mod iam_limits;
