@@ -11,7 +11,7 @@ mod successor;
 use anyhow::{Context, ensure};
 use aws_credential_types::Credentials;
 use kms_harness::aws_client::{AwsClient, signer};
-use kms_harness::calls::{SETTLED, reported};
+use kms_harness::calls::{SETTLED, kmsctl_json, reported};
 use kms_harness::cluster::{ACCOUNT, Endpoint};
 use kms_harness::failover::{LOST, SUCCESSOR, pair_as_stand_ins};
 use kms_harness::kmip;
@@ -132,6 +132,24 @@ impl Sites {
         )
         .await?;
         Ok(arn.to_owned())
+    }
+
+    /// Waits until `to` has acknowledged every record of `from`. A change itself waits at most two seconds for that.
+    async fn await_delivery(&self, from: &str, to: &str) -> anyhow::Result<()> {
+        until(
+            &format!("{to} to have the records of {from}"),
+            SETTLED,
+            || async {
+                let status = kmsctl_json(&self.cluster, from, &["replication", "status"])?;
+                let mut peers = status["Peers"].as_array().into_iter().flatten();
+                ensure!(
+                    peers.any(|peer| peer["Region"] == to && peer["OutboxDepth"] == 0),
+                    "{status}"
+                );
+                Ok(())
+            },
+        )
+        .await
     }
 
     fn replace_owners_node(&mut self) -> anyhow::Result<NodeName> {

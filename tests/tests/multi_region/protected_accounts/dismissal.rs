@@ -21,6 +21,7 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
     sites
         .expect(STAND_IN, "Encrypt", encrypt("alias/app"), &key)
         .await?;
+    sites.await_delivery(LOST, SUCCESSOR).await?;
 
     let dismiss = |region: &str| format!("-c {region} council dismiss {LOST} --yes");
     for region in [LOST, SUCCESSOR] {
@@ -40,6 +41,7 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
     sites
         .prints(&format!("-c {SUCCESSOR} accounts list"), SUCCESSOR)
         .await?;
+    sites.await_delivery(SUCCESSOR, LOST).await?;
     assert_refused(&sites, &dismiss(SUCCESSOR), "1 key would be lost");
     assert_refused(&sites, &dismiss(LOST), "cannot dismiss itself");
 

@@ -135,10 +135,11 @@ async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()>
         .prints(&format!("-c {LOST} replication link {shared} --yes"), "")
         .await?;
 
-    // This returns once the partner has the linked record.
     let tag = json!({"KeyId": shared, "Tags": [{"TagKey": "app", "TagValue": "orders"}]});
     sites.expect(OWNER, "TagResource", tag, "{}").await?;
 
+    // The partner needs the linked record, and the fingerprint of the imported material.
+    sites.await_delivery(LOST, SUCCESSOR).await?;
     sites.kill(LOST)?;
     Box::pin(imports::stop_in_the_outage(&sites, &imported)).await?;
     sites.promote().await?;
@@ -297,16 +298,25 @@ async fn authorize_in_the_addressed_region(sites: &Sites, key: &str) -> anyhow::
     Ok(())
 }
 
-/// The owner has returned, but the successor is still the key's primary.
+/// The owner has returned, but the successor is still the key's primary. The owner checks a call against its own copy
+/// before it forwards it, so each change must reach that copy before the next.
 async fn manage_before_the_failback(sites: &Sites, route: Route, key: &str) -> anyhow::Result<()> {
     disputes::deny(sites, route, key, "kms:Sign").await?;
     let alias = json!({"AliasName": "alias/brief", "TargetKeyId": key});
     sites.call(route, "CreateAlias", alias).await?;
+    sites.expect(OWNER, "DescribeKey", on("alias/brief"), key).await?;
     sites
         .call(route, "DeleteAlias", json!({"AliasName": "alias/brief"}))
         .await?;
-    for operation in ["ScheduleKeyDeletion", "CancelKeyDeletion", "EnableKey"] {
+
+    for (operation, state) in [
+        ("ScheduleKeyDeletion", "PendingDeletion"),
+        ("CancelKeyDeletion", "Disabled"),
+        ("EnableKey", "Enabled"),
+    ] {
         sites.call(route, operation, on(key)).await?;
+        let shown = format!(r#""KeyState":"{state}""#);
+        sites.expect(OWNER, "DescribeKey", on(key), &shown).await?;
     }
     Ok(())
 }
