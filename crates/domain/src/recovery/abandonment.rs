@@ -19,10 +19,9 @@ use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
 use crate::rules::keys::count_authz_change;
-use crate::state::copies::has_deletion_term;
+use crate::state::copies::used_materials;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Builds the pending notice for `peer`, from the primary or from its tombstone. `None` if there is none.
@@ -39,19 +38,9 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
             (incarnation, tombstone.stamp.clone(), &tombstone.proofs)
         }
     };
-    let materials = if key.key_id.is_multi_region() {
-        Vec::new()
-    } else {
-        // A deletion's term without a row stands for imported material that was removed as unused.
-        let terms = state.key(key).map_or(&[][..], |held| held.import_terms());
-        let removed: BTreeSet<_> = terms
-            .iter()
-            .map(|term| term.material_id)
-            .filter(|id| state.material(key, id).is_none() && has_deletion_term(terms, id))
-            .collect();
-
-        let stored = state.materials_of(*key, 0).map(|material| material.material_id);
-        stored.chain(removed).collect()
+    let materials = match state.key(key) {
+        Some(held) if !key.key_id.is_multi_region() => used_materials(state, held).collect(),
+        _ => Vec::new(),
     };
 
     Some(ShipmentBody::Abandoned(Box::new(Abandonment {

@@ -1,6 +1,6 @@
 //! Recovers key materials that only a lost region held.
 
-use crate::model::key::Key;
+use crate::model::key::{Key, Material};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion};
 use crate::model::rows::Row;
 use crate::multi_region::keys::incoming::RecordView;
@@ -10,7 +10,7 @@ use crate::multi_region::keys::materials::{
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::keys::count_authz_change;
 use crate::rules::materials::{import_of, material_after};
-use crate::state::copies::{lacks_material, wants_lost_material};
+use crate::state::copies::lacks_material;
 use crate::{Changes, State};
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ pub(crate) fn add_lost_materials(
     let mut key = held.clone();
     if held.is_protected_import() && !lacks_material(state, held) {
         add_lost_imports(state, view, shipped, &mut key, changes);
+        record_lost_rotation(state, view, &mut key, changes);
         count_authz_change(held, &mut key);
     } else {
         add_materials(state, changes, &mut key, shipped, view);
@@ -50,7 +51,8 @@ pub(crate) fn add_lost_materials(
     }
 }
 
-/// Stores the imported materials that only the sender's copy of a protected key has used. The key then needs their bytes.
+/// Stores the imported materials that only the sender's copy of a protected key has used, even if they were deleted here
+/// while they were pending. The key then needs their bytes.
 fn add_lost_imports(
     state: &State,
     view: &RecordView<'_>,
@@ -62,7 +64,7 @@ fn add_lost_imports(
     let mut wanted = shipped.materials.to_vec();
     wanted.retain(|brought| {
         let is_used = Some(brought.material_id) != pending || brought.rotation_date.is_some();
-        is_used && wants_lost_material(state, key, &brought.material_id)
+        is_used && state.material(&key.name, &brought.material_id).is_none()
     });
 
     let lost = ShippedMaterials {
@@ -77,4 +79,22 @@ fn add_lost_imports(
             import_of(key).absent.insert(brought.material_id);
         }
     }
+}
+
+/// Records that the sender has rotated to the material that is pending here, so that a deletion keeps its row.
+fn record_lost_rotation(state: &State, view: &RecordView<'_>, key: &mut Key, changes: &mut Changes) {
+    let Some(rotation) = key.imported_pending().and_then(|id| view.rotation_to(id)) else {
+        return;
+    };
+    let pending = material_after(state, changes, &key.name, &rotation.material_id);
+    let Some(unused) = pending.filter(|material| !key.has_used(material)) else {
+        return;
+    };
+
+    changes.put(Row::Material(Arc::new(Material {
+        rotation_date: rotation.rotation_date,
+        rotation_kind: rotation.rotation_kind,
+        ..Material::clone(&unused)
+    })));
+    key.revisions.material = key.revisions.material.saturating_add(1);
 }

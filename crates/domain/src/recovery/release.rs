@@ -1,5 +1,5 @@
 //! The only ways in which a partner erases its copy of a protected key. The owner must confirm, as the unfenced primary,
-//! that it has deleted the key or holds every material. A key that the owner merely lacks is given back to it.
+//! that it has deleted the key or holds every used material. A key that the owner merely lacks is given back to it.
 //! After the owner's dismissal, its successor takes its place. Its notices may arrive after the owner was recreated.
 
 use crate::feature_level::MANAGEMENT_LEVEL;
@@ -9,8 +9,8 @@ use crate::model::recovery::Abandonment;
 use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::rules::keys::remove_key;
-use crate::state::copies::unused_import;
-use crate::vocabulary::{Incarnation, MaterialId, RegionName};
+use crate::state::copies::used_materials;
+use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, State};
 use std::collections::BTreeMap;
 
@@ -48,12 +48,8 @@ pub(crate) fn accept_release(
         if notice.stamp < copy.stamp() {
             return AcceptOutcome::Stale { stamp: copy.stamp() };
         }
-        let unused = unused_import(state, held);
-        let mut materials = state.materials_of(held.name, 0).filter(|own| {
-            unused != Some(own.material_id) && !has_expired_at(state, held, copy, from, &own.material_id)
-        });
         if notice.incarnation != Incarnation::ALL
-            && materials.any(|own| !notice.materials.contains(&own.material_id))
+            && used_materials(state, held).any(|id| !notice.materials.contains(&id))
         {
             return refused("this region has key material that the owner must receive first");
         }
@@ -81,20 +77,6 @@ fn is_overtaken(state: &State, from: &RegionName, held: &Key, notice: &Abandonme
         && notice.incarnation == Incarnation::ALL
         && held.owner() != Some(from)
         && state.has_level(MANAGEMENT_LEVEL)
-}
-
-/// Whether this replica follows the primary in `region`, where an imported material has expired. The primary removes such
-/// a material if it is pending there, and only an orphan could send it back.
-fn has_expired_at(
-    state: &State,
-    held: &Key,
-    copy: &MultiRegion,
-    region: &RegionName,
-    id: &MaterialId,
-) -> bool {
-    let is_following = held.is_replica() && !state.is_orphan(copy) && copy.epoch.region == *region;
-    let mut terms = held.import_terms().iter();
-    is_following && terms.any(|term| term.material_id == *id && term.until <= state.log_time())
 }
 
 /// Whether the primary in `region` has yet to acknowledge this replica's report of its imports and deletions.

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::feature_level::{DELETION_NOTICES_LEVEL, REFORM_COUNCIL_LEVEL};
-use crate::model::key::{ImportTerm, Key, KeyName};
+use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::FailoverProgress;
 use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, MaterialId, RegionName};
@@ -98,28 +98,29 @@ pub(crate) fn accepts_lost_materials(state: &State, key: &Key) -> bool {
     key.origin != KeyOrigin::External || lacks_material(state, key)
 }
 
-/// Whether this copy would store a material that a returning region has.
-///
-/// The primary of a protected key also stores a commitment, because the returning region may be the only one that knows
-/// which id its ciphertexts have. It does not if a caller has deleted that material: see [`has_deletion_term`].
+/// Whether this copy stores materials from a returning region. The primary of a protected key also stores
+/// commitments, because the returning region may be the only one that knows which id its ciphertexts have.
+pub(crate) fn stores_lost_materials(state: &State, key: &Key) -> bool {
+    accepts_lost_materials(state, key) || (key.is_protected_import() && state.has_role(key))
+}
+
+/// Whether this copy must learn of a material that a returning region has used.
 pub(crate) fn wants_lost_material(state: &State, key: &Key, id: &MaterialId) -> bool {
-    let wants_commitment =
-        || key.is_protected_import() && state.has_role(key) && !has_deletion_term(key.import_terms(), id);
-    state.material(&key.name, id).is_none() && (accepts_lost_materials(state, key) || wants_commitment())
+    let held = state.material(&key.name, id);
+    stores_lost_materials(state, key) && held.is_none_or(|material| is_unused_import(key, material))
 }
 
-/// Whether a caller has deleted an imported material. Only then does the primary not take back a material whose row it
-/// lacks. After any other term, even an expired one, another site may have imported the material and rotated to it.
-pub(crate) fn has_deletion_term(terms: &[ImportTerm], id: &MaterialId) -> bool {
-    terms
-        .iter()
-        .any(|term| term.material_id == *id && term.until == ImportTerm::DELETED)
+/// The materials on which this copy knows that ciphertexts may depend. It removes their rows only with the key.
+pub(crate) fn used_materials<'a>(state: &'a State, key: &'a Key) -> impl Iterator<Item = MaterialId> {
+    state
+        .materials_of(key.name, 0)
+        .filter(move |material| !is_unused_import(key, material))
+        .map(|material| material.material_id)
 }
 
-/// The pending imported material of a protected key, unless ciphertexts may depend on it.
-pub(crate) fn unused_import(state: &State, key: &Key) -> Option<MaterialId> {
-    let pending = state.material(&key.name, &key.imported_pending()?)?;
-    (key.is_protected_import() && !key.has_used(pending)).then_some(pending.material_id)
+/// Whether this is the pending material of a protected key, and no rotation to it is known here.
+fn is_unused_import(key: &Key, material: &Material) -> bool {
+    key.owner().is_some() && key.imported_pending() == Some(material.material_id) && !key.has_used(material)
 }
 
 /// Whether this copy has no material, because it predates the first import into its key. Always false below

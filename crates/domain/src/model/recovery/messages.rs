@@ -41,6 +41,6 @@ pub struct Abandonment {
     /// The handover proofs that lead from an epoch that the replica may know to the epoch of `stamp`, oldest
     /// first.
     pub proofs: Vec<HandoverProof>,
-    /// The materials that the owner of a protected key holds.
+    /// The materials that the owner of a protected key holds, except a pending import that was never used.
     pub materials: Vec<MaterialId>,
 }

@@ -156,12 +156,7 @@ pub(crate) fn respond_to_handover(
     restart_waiting_period(state, &mut key);
     count_authz_change(held, &mut key);
 
-    // The owner of a protected key may have kept imported material that its successor has removed as unused.
-    let mut holders = BTreeSet::new();
-    if !key.is_protected_import() {
-        holders.insert(view.from.clone());
-    }
-    reset_holders(state, changes, &key, &holders);
+    reset_holders(state, changes, &key, &BTreeSet::from([view.from.clone()]));
     shared_change(state, changes, key);
     AcceptOutcome::Adopted {
         stamp: RecordStamp {

@@ -43,6 +43,13 @@ impl RecordView<'_> {
         state.ended_by(&self.record.stamp.epoch).is_some()
     }
 
+    /// The sender's entry for a material, if it knows of a rotation to it. Senders list their materials after any loss.
+    pub(crate) fn rotation_to(&self, id: MaterialId) -> Option<&KnownMaterial> {
+        self.known_materials
+            .iter()
+            .find(|known| known.material_id == id && known.rotation_date.is_some())
+    }
+
     /// The epoch at which the record offers the primary role to this region, if it does.
     pub(crate) fn offered_here(&self, state: &State) -> Option<&Epoch> {
         let own = &state.region()?.name;

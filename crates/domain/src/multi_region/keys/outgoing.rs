@@ -218,15 +218,12 @@ fn materials_for<'a>(state: &'a State, key: &'a Key, peer: &RegionName) -> (Vec<
         .and_then(|copy| copy.replicas.get(peer));
     let is_unsure =
         key.origin == KeyOrigin::External && replica.is_some_and(|replica| replica.acknowledged.is_none());
-    // The receiver of an orphan's record takes a term without a commitment for a material that was removed.
-    let is_orphan = key.multi_region.iter().any(|copy| state.is_orphan(copy));
-    let is_unsure = is_unsure || (is_orphan && key.is_protected_import());
+    // A copy of a protected key may have removed a pending material that another site has used since.
+    let sends_all = is_unsure || key.is_protected_import();
 
     let missing: Vec<&Arc<Material>> = state
         .materials_of(key.name, 0)
-        .filter(|material| {
-            is_unsure || returns_bytes(key, material, peer) || !material.held_by.contains(peer)
-        })
+        .filter(|material| sends_all || !material.held_by.contains(peer))
         .collect();
     if missing.len() <= MATERIALS_PER_SHIPMENT_MAX {
         return (missing, true);

@@ -14,8 +14,8 @@ use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role, Tombstone};
 use crate::named_rules::named_rules;
 use crate::state::copies::{
-    accepts_lost_materials, current_failover, expects_copy_in, has_deletion_term, has_newer_record,
-    is_known_to_hold, lacks_material, unused_import,
+    accepts_lost_materials, current_failover, expects_copy_in, has_newer_record, is_known_to_hold,
+    lacks_material, stores_lost_materials, used_materials,
 };
 use crate::state::{ClaimStatus, CopyStatus};
 use crate::vocabulary::{Epoch, Incarnation, MaterialId, Principal, RegionName};
@@ -73,7 +73,8 @@ named_rules! {
         /// the same exception.
         EpochPromised,
         /// This copy is an orphaned former primary, or is restored and its recorded primary is lost. It has a
-        /// material that the record does not list. Refuse until its claim has delivered the material.
+        /// material that the record does not list, or has rotated to a protected key's imported material that
+        /// the record lists as unused. Refuse until its claim has delivered the material.
         PrimaryLacksMaterials,
         /// The record changes the key's spec, usage, origin or owner, or replaces its KMIP object. Refuse.
         ImmutableFieldChanged,
@@ -342,8 +343,7 @@ fn merges_lost_materials(state: &State, view: &RecordView<'_>, key: &Key, copy: 
             state.has_role(key) && (proves_copy || expects_copy_in(key, view.from))
         }
     };
-    let accepts = accepts_lost_materials(state, key) || (key.is_protected_import() && state.has_role(key));
-    collects && view.is_of_lost_region(state) && accepts
+    collects && view.is_of_lost_region(state) && stores_lost_materials(state, key)
 }
 
 /// Whether this copy stores the materials of a record from the other side of a split brain.
@@ -363,21 +363,17 @@ fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
         .any(|held| !is_listed(held.material_id))
 }
 
-/// Whether this copy of a protected key has used an imported material that the record's primary does not know.
+/// Whether this copy of a protected key has used an imported material that the record's primary lacks, or would remove
+/// as unused. Only an orphan can report that, so the copy must do so before it follows.
 fn has_unknown_import(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
     let Some(import) = &view.record.import else {
         return false;
     };
-    let unused = unused_import(state, key);
-    let is_unknown = |id: MaterialId| {
-        !has_deletion_term(&import.terms, &id) && !import.materials.contains(&id) && unused != Some(id)
+    let is_kept = |id: MaterialId| {
+        import.materials.contains(&id) && (import.pending != Some(id) || view.rotation_to(id).is_some())
     };
 
-    key.is_protected_import()
-        && !view.is_of_lost_region(state)
-        && state
-            .materials_of(key.name, 0)
-            .any(|held| is_unknown(held.material_id))
+    key.is_protected_import() && !view.is_of_lost_region(state) && !used_materials(state, key).all(is_kept)
 }
 
 /// Whether this copy must send its materials to the new primary before it follows. A former primary may have

@@ -7,7 +7,7 @@ use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::outgoing::{possession_of, record_for, shared_record, with_possession};
 use crate::multi_region::peer_crypto::{PossessionContext, Reseal, ResealError};
-use crate::state::copies::{current_failover, unused_import};
+use crate::state::copies::{current_failover, used_materials};
 use std::collections::BTreeMap;
 
 /// Builds an orphan's shipment for `peer`: its record if the peer is behind, and otherwise its claim if the
@@ -46,12 +46,6 @@ pub(crate) fn orphan_body<R: Reseal>(
         return Ok(body.map(|body| with_possession(body, possession)));
     }
 
-    // The primary of a protected key takes over only imported material that was used.
-    let unused = unused_import(state, key);
-    let materials = state
-        .materials_of(key.name, 0)
-        .map(|material| material.material_id);
-
     let claims = failover.claims && !failover.yielded_by.contains_key(&peer.name);
     Ok(claims.then(|| {
         ShipmentBody::Claim(Box::new(Claim {
@@ -59,7 +53,7 @@ pub(crate) fn orphan_body<R: Reseal>(
             takes_role: failover.would_take(),
             incarnation: copy.incarnation,
             stamp: copy.stamp(),
-            materials: materials.filter(|id| Some(*id) != unused).collect(),
+            materials: used_materials(state, key).collect(),
             replicas: match copy.role {
                 Role::Primary => copy
                     .replicas

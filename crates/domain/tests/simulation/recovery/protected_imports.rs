@@ -18,6 +18,7 @@ use kms_domain::{Command, KmsError, Reply, State};
 const OWNER: usize = 0;
 const PARTNER: usize = 1;
 const SECRET: &[u8] = b"the customer's material";
+const NEXT_SECRET: &[u8] = b"the next material";
 
 /// Imports material, which expires after some days or never.
 fn import(
@@ -157,7 +158,7 @@ fn revocations_hold_at_a_successor_that_missed_the_first_import() {
 fn restored_owner_rejoins_with_pending_material_that_was_removed() {
     let mut world = installation(1, 3, Some(2));
     let key = world.create_external_key(OWNER, OWNER).unwrap();
-    for secret in [SECRET, b"the next material".as_slice()] {
+    for secret in [SECRET, NEXT_SECRET] {
         import(&mut world, OWNER, key, secret, None).unwrap();
     }
     let backup = world.regions[OWNER].state.clone();
@@ -183,7 +184,7 @@ fn restored_owner_rejoins_with_pending_material_that_was_removed() {
 #[test]
 fn rotation_waits_only_for_the_partners_commitment() {
     let (mut world, key, _) = imported(None);
-    import(&mut world, OWNER, key, b"the next material", None).unwrap();
+    import(&mut world, OWNER, key, NEXT_SECRET, None).unwrap();
     let early = world.propose_now(OWNER, Command::RotateToImportedMaterial(key));
     assert!(matches!(early, Err(KmsError::DependencyTimeout(_))), "{early:?}");
 
@@ -193,10 +194,7 @@ fn rotation_waits_only_for_the_partners_commitment() {
         .unwrap();
     world.converge();
     promote(&mut world, OWNER, [1, 2]);
-    for (secret, expected) in [
-        (SECRET, PendingImport),
-        (b"the next material".as_slice(), Enabled),
-    ] {
+    for (secret, expected) in [(SECRET, PendingImport), (NEXT_SECRET, Enabled)] {
         import(&mut world, PARTNER, key, secret, None).unwrap();
         assert_eq!(states(&world, &key)[PARTNER], Some(expected));
     }
@@ -311,7 +309,7 @@ fn successors_import_outlasts_the_expiry_that_it_knew() {
 fn material_that_only_a_lost_successor_used_reaches_the_owner() {
     let (mut world, key, _) = imported(None);
     promote(&mut world, OWNER, [1, 2]);
-    for secret in [SECRET, b"the next material".as_slice()] {
+    for secret in [SECRET, NEXT_SECRET] {
         import(&mut world, PARTNER, key, secret, None).unwrap();
     }
     world
@@ -336,7 +334,7 @@ fn material_that_only_a_lost_successor_used_reaches_the_owner() {
 #[test]
 fn material_of_a_rolled_back_rotation_can_be_imported_again() {
     let (mut world, key, _) = imported(None);
-    import(&mut world, OWNER, key, b"the next material", None).unwrap();
+    import(&mut world, OWNER, key, NEXT_SECRET, None).unwrap();
     world.converge();
     promote(&mut world, OWNER, [1, 2]);
     world
@@ -352,13 +350,66 @@ fn material_of_a_rolled_back_rotation_can_be_imported_again() {
     world
         .propose_now(OWNER, Command::DeleteImportedKeyMaterial(delete))
         .unwrap();
-    let reply = import(&mut world, OWNER, key, b"the next material", None).unwrap();
+    let reply = import(&mut world, OWNER, key, NEXT_SECRET, None).unwrap();
     assert_eq!(
         reply,
         Reply::KeyMaterialImported {
             material_id: used.unwrap()
         }
     );
+}
+
+/// Has the partner take over, rotate to the owner's pending material, and be lost in turn. The owner then manages the key
+/// without knowing of that rotation. Returns the material, which expires after 20 days.
+fn rotate_unnoticed(world: &mut World, key: KeyName) -> MaterialId {
+    import(world, OWNER, key, NEXT_SECRET, Some(20)).unwrap();
+    world.converge();
+    promote(world, OWNER, [1, 2]);
+    import(world, PARTNER, key, SECRET, None).unwrap();
+    import(world, PARTNER, key, NEXT_SECRET, Some(20)).unwrap();
+    world
+        .propose_now(PARTNER, Command::RotateToImportedMaterial(key))
+        .unwrap();
+
+    world.regions[OWNER].cut_off = false;
+    promote(world, PARTNER, [0, 2]);
+    current_material(world, PARTNER, key)
+}
+
+#[test]
+fn release_keeps_the_id_of_material_that_only_the_partner_used() {
+    for (has_returned, expires) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut world, key, _) = imported(None);
+        let used = rotate_unnoticed(&mut world, key);
+        if has_returned {
+            bring_back(&mut world);
+        }
+
+        if expires {
+            pass_a_month(&mut world);
+        } else {
+            let delete = DeleteImportedKeyMaterial {
+                key,
+                material_id: Some(used),
+            };
+            world
+                .propose_now(OWNER, Command::DeleteImportedKeyMaterial(delete))
+                .unwrap();
+        }
+        let has_row = world.regions[OWNER].state.material(&key, &used).is_some();
+        assert_eq!(has_row, has_returned);
+
+        world.protect(OWNER, false).unwrap();
+        run_rounds(&mut world);
+        bring_back(&mut world);
+        assert_eq!(states(&world, &key)[PARTNER], None);
+        let material = world.regions[OWNER].state.material(&key, &used);
+        assert!(material.is_some_and(|material| material.wrapped.is_none()));
+
+        let reply = import(&mut world, OWNER, key, NEXT_SECRET, None).unwrap();
+        assert_eq!(reply, Reply::KeyMaterialImported { material_id: used });
+        assert_eq!(states(&world, &key)[OWNER], Some(Enabled));
+    }
 }
 
 /// Returns two sites without a witness, and a protected key before its first import.
@@ -426,7 +477,7 @@ fn owner_takes_used_material_that_it_knew_only_as_pending() {
     take_over_alone(&mut world, PARTNER);
     world.settle_for(PARTNER);
     world.converge();
-    for secret in [SECRET, b"the next material".as_slice()] {
+    for secret in [SECRET, NEXT_SECRET] {
         import(&mut world, PARTNER, key, secret, None).unwrap();
     }
 

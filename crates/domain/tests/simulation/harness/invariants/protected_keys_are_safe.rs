@@ -1,5 +1,6 @@
 //! A partner erases its copy of a protected key only after the owner has deleted the key, or has released the copy while
-//! it held every material. A message schedules the owner's deletion only if it has completed one before, or once for each
+//! it held every used material. No copy removes the row of a used material otherwise, so its id is never lost.
+//! A message schedules the owner's deletion only if it has completed one before, or once for each
 //! that a successor has scheduled. A successor deletes a key or releases a copy only after the owner's dismissal. Either of them
 //! waits for the full period before it deletes a key. Partners hide their copies, and witnesses have none.
 
@@ -13,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default, Clone)]
 pub(crate) struct ProtectedKeysAreSafe {
     deleted: BTreeSet<KeyName>,
-    /// The log time from which a release covers each material.
-    released: BTreeMap<(KeyName, MaterialId), Timestamp>,
+    /// The used materials that a primary had while it released a copy.
+    released: BTreeSet<(KeyName, MaterialId)>,
     /// How often successors have scheduled each key's deletion.
     scheduled_by_successor: BTreeMap<KeyName, usize>,
     /// How often a message has scheduled it in each incarnation of the owner.
@@ -45,39 +46,18 @@ impl ProtectedKeysAreSafe {
             .insert((entry.here.region().incarnation, key.name), earliest);
     }
 
-    /// Records the materials that a primary has while it releases a copy, and those that are deleted or will expire.
+    /// Records the used materials that a primary has while it releases a copy.
     fn record_release(&mut self, entry: &AppliedEntry<'_>, key: &Key) {
         let state = &entry.here.state;
         if !state.is_active_primary(key) || key.multi_region.iter().all(|copy| copy.abandoned.is_empty()) {
             return;
         }
 
-        let stored = state
-            .materials_of(key.name, 0)
-            .map(|material| (material.material_id, Timestamp(0)));
-        let imported = key
-            .import_terms()
-            .iter()
-            .map(|term| (term.material_id, term.until));
-        for (id, time) in stored.chain(imported) {
-            let earliest = self.released.entry((key.name, id)).or_insert(time);
-            *earliest = time.min(*earliest);
+        for material in state.materials_of(key.name, 0) {
+            if is_used(key, material) {
+                self.released.insert((key.name, material.material_id));
+            }
         }
-    }
-
-    /// Whether a partner may erase this row of `key`: a release covers it, or it has never been current.
-    fn may_erase(&self, entry: &AppliedEntry<'_>, key: &Key, material: &Material) -> bool {
-        let has_passed = |time: &Timestamp| {
-            entry
-                .regions
-                .iter()
-                .any(|region| *time <= region.state.log_time())
-        };
-        let released = self.released.get(&(material.key, material.material_id));
-        let is_unused =
-            key.imported_pending() == Some(material.material_id) && material.rotation_date.is_none();
-
-        released.is_some_and(has_passed) || is_unused
     }
 
     fn has_waited(&self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
@@ -98,6 +78,25 @@ impl ProtectedKeysAreSafe {
         *count += 1;
         *count <= self.scheduled_by_successor.get(&name).copied().unwrap_or(0)
     }
+}
+
+/// Whether this copy of `key` knows that the material has been current at some site.
+fn is_used(key: &Key, material: &Material) -> bool {
+    key.imported_pending() != Some(material.material_id) || material.rotation_date.is_some()
+}
+
+/// The used materials whose rows the entry removes. `key` is the copy before the entry.
+fn removed_materials(entry: &AppliedEntry<'_>, key: &Key) -> Vec<MaterialId> {
+    let mut removed = Vec::new();
+    for change in entry.changes {
+        if let (Some(Row::Material(material)), None) = (&change.before, &change.after)
+            && material.key == key.name
+            && is_used(key, material)
+        {
+            removed.push(material.material_id);
+        }
+    }
+    removed
 }
 
 impl Invariant for ProtectedKeysAreSafe {
@@ -124,6 +123,13 @@ impl Invariant for ProtectedKeysAreSafe {
                 self.record_waiting_period(entry, before.map(AsRef::as_ref), after);
             }
 
+            let removed = before.map_or_else(Vec::new, |before| removed_materials(entry, before));
+            if after.is_some() && !removed.is_empty() {
+                return Err(format!(
+                    "{here} removed a used material of the protected key {name}"
+                ));
+            }
+
             let is_dismissed = state.loss_status(key.owner().unwrap()) == LossStatus::Dismissed;
             if after.is_some() && (is_dismissed || !state.is_partner_copy(key)) {
                 self.record_release(entry, key);
@@ -142,10 +148,7 @@ impl Invariant for ProtectedKeysAreSafe {
                 }
                 (true, None) => {
                     self.deleted.contains(&name)
-                        || entry.changes.iter().all(|change| match &change.before {
-                            Some(Row::Material(material)) => self.may_erase(entry, key, material),
-                            _ => true,
-                        })
+                        || removed.iter().all(|id| self.released.contains(&(name, *id)))
                 }
                 (false, Some(_)) => {
                     let is_scheduled =
