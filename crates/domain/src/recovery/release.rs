@@ -79,10 +79,17 @@ fn is_overtaken(state: &State, from: &RegionName, held: &Key, notice: &Abandonme
         && state.has_level(MANAGEMENT_LEVEL)
 }
 
-/// Whether the primary in `region` has yet to acknowledge this replica's report of its imports and deletions.
+/// Whether the primary in `region` may lack this copy's imports and deletions. An orphan reports them only after its
+/// claim has made it a replica again.
 fn owes_import_report(state: &State, held: &Key, copy: &MultiRegion, region: &RegionName) -> bool {
-    let is_reporting = held.is_replica() && !state.is_orphan(copy) && copy.epoch.region == *region;
-    held.is_protected_import() && is_reporting && state.outbox_row(region, &held.name.into()).is_some()
+    let owes_report = if state.is_orphan(copy) {
+        state.is_council_member()
+    } else {
+        let is_following = held.is_replica() && copy.epoch.region == *region;
+        is_following && state.outbox_row(region, &held.name.into()).is_some()
+    };
+
+    held.is_protected_import() && owes_report
 }
 
 /// Erases the copy. There is no notice if the owner has confirmed the deletion in response to a claim.

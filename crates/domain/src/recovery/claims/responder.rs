@@ -160,13 +160,12 @@ fn rejoin_replica(
             }
         }
 
-        // An orphan may refuse a release, whose notice would hold up its record. It is released again afterwards.
         let has_rejoined = updated
             .replicas
             .get(from)
             .is_some_and(|replica| replica.incarnation == claim.incarnation);
-        if has_rejoined && held.owner().is_some() && state.has_level(MANAGEMENT_LEVEL) {
-            updated.abandoned.remove(from);
+        if has_rejoined {
+            withdraw_release(state, held, updated, from);
         }
     }
 
@@ -231,9 +230,18 @@ fn replace_replica(state: &State, held: &Key, from: &RegionName, claim: &Claim, 
         let excluded = copy.excluded();
         copy.replicas
             .extend(unacknowledged_replicas([(from, claim.incarnation)], &excluded));
+        withdraw_release(state, held, copy, from);
     }
     forget_holdings(state, changes, held, from);
     shared_change(state, changes, key);
+}
+
+/// Withdraws the release of a protected key's copy that has become a replica again. An orphan may refuse the notice, which
+/// would hold up its record. The copy is released again afterwards.
+fn withdraw_release(state: &State, held: &Key, updated: &mut MultiRegion, from: &RegionName) {
+    if held.owner().is_some() && state.has_level(MANAGEMENT_LEVEL) {
+        updated.abandoned.remove(from);
+    }
 }
 
 fn write_failover(

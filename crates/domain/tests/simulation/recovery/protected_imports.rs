@@ -436,7 +436,7 @@ fn current_material(world: &World, here: usize, key: KeyName) -> MaterialId {
 /// Has the owner release the partner's copy and win the split brain. Panics unless it then has the bytes of `used`.
 fn assert_release_keeps(world: &mut World, key: KeyName, used: [MaterialId; 2]) {
     world.protect(OWNER, false).unwrap();
-    assert!(world.maintain_protection(OWNER));
+    world.maintain_protection(OWNER);
 
     // The owner's second resolution ends the epoch that the partner has taken.
     take_over_alone(world, OWNER);
@@ -465,6 +465,51 @@ fn released_partner_delivers_a_first_import_of_its_own() {
 
     let used = [OWNER, PARTNER].map(|here| current_material(&world, here, key));
     assert_release_keeps(&mut world, key, used);
+}
+
+#[test]
+fn released_orphan_delivers_its_deletion_first() {
+    let (mut world, key) = two_sites();
+    import(&mut world, OWNER, key, SECRET, None).unwrap();
+    world.converge();
+    world.regions[PARTNER].cut_off = true;
+    world.protect(OWNER, false).unwrap();
+    assert!(world.maintain_protection(OWNER));
+
+    take_over_alone(&mut world, PARTNER);
+    delete_material(&mut world, PARTNER, key);
+    take_over_alone(&mut world, OWNER);
+    take_over_alone(&mut world, OWNER);
+    world.settle_for(OWNER);
+
+    // The notice arrives before the partner has sent its claim.
+    world.heal(NetworkQuality::RELIABLE);
+    world.deliver_due(OWNER, PARTNER);
+    world.converge();
+    assert_eq!(states(&world, &key), [Some(PendingImport), None]);
+}
+
+/// The third site still follows the successor, which no longer accepts its report.
+#[test]
+fn lost_partner_that_missed_a_failback_delivers_its_deletion() {
+    let mut world = installation(1, 3, None);
+    let key = world.create_external_key(OWNER, OWNER).unwrap();
+    import(&mut world, OWNER, key, SECRET, None).unwrap();
+    world.protect(OWNER, true).unwrap();
+    world.converge();
+    promote(&mut world, OWNER, [1, 2]);
+    bring_back(&mut world);
+
+    promote(&mut world, 2, [0, 1]);
+    delete_material(&mut world, 2, key);
+    world.give_back(PARTNER);
+    world.protect(OWNER, false).unwrap();
+    run_rounds(&mut world);
+    assert_eq!(states(&world, &key), [Some(Enabled), None]);
+
+    bring_back(&mut world);
+    assert_eq!(states(&world, &key), [Some(PendingImport), None]);
+    assert!(world.regions[2].state.key(&key).is_none());
 }
 
 #[test]
