@@ -6,6 +6,7 @@ use crate::feature_level::MANAGEMENT_LEVEL;
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Tombstone};
 use crate::model::recovery::Abandonment;
+use crate::multi_region::keys::epoch_chain::links;
 use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::rules::keys::remove_key;
@@ -29,10 +30,10 @@ pub(crate) fn accept_release(
     }
 
     let epoch = &notice.stamp.epoch;
-    let follows_sender = |copy: &MultiRegion| copy.epoch.region == *from;
-    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held))
-        && held.is_replica()
-        && held.multi_region.as_deref().is_some_and(follows_sender);
+    let leads_to_sender =
+        |copy: &MultiRegion| links(state, state.last_valid_epoch(copy), epoch, &notice.proofs);
+    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held, epoch))
+        && held.multi_region.as_deref().is_some_and(leads_to_sender);
     let is_from_owner =
         (held.owner() == Some(from) || is_from_successor) && epoch.region == *from && !state.is_lost(from);
     let is_informed = state.may_contact_peers() && epoch.generation() <= state.generation();

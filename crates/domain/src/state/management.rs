@@ -9,7 +9,7 @@ use crate::feature_level::MANAGEMENT_LEVEL;
 use crate::model::council::{CouncilMember, Resolution};
 use crate::model::key::{Alias, Key, KeyName};
 use crate::model::rows::Region;
-use crate::vocabulary::{AccountId, AliasName, KeyId, RegionName};
+use crate::vocabulary::{AccountId, AliasName, Epoch, KeyId, RegionName};
 use itertools::Itertools;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -74,15 +74,15 @@ impl State {
             .is_some_and(|owner| self.loss_status(owner) == LossStatus::Dismissed)
     }
 
-    /// Whether the owner of a partner's copy has been a former member at some time during the tenure of the copy's primary.
-    pub(crate) fn had_dismissed_owner(&self, key: &Key) -> bool {
-        let Some((owner, copy)) = self.other_owner(key).zip(key.multi_region.as_deref()) else {
+    /// Whether the owner of a partner's copy has been a former member at some time since `epoch` began.
+    pub(crate) fn had_dismissed_owner(&self, key: &Key, epoch: &Epoch) -> bool {
+        let Some(owner) = self.other_owner(key) else {
             return false;
         };
         let first_loss = self.loss(owner).and_then(|loss| loss.resolutions.first());
 
         first_loss.is_some_and(|first_loss| {
-            let since = copy.epoch.generation().max(*first_loss);
+            let since = epoch.generation().max(*first_loss);
             let mut resolutions = self.resolutions.range(since..);
             resolutions.any(|(_, resolution)| resolution.motion.member(owner).is_none())
         })

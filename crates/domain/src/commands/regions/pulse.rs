@@ -170,16 +170,19 @@ fn tombstone(state: &State, key: &Key, log_time: Timestamp) -> Option<Tombstone>
         Role::Primary => None,
     };
     let may_relay = key.is_replica() && state.has_level(TOMBSTONE_HISTORY_LEVEL);
+    // A partner that has missed the failover needs the proofs to accept a successor's notice.
+    let needs_proofs = may_relay || !multi_region.abandoned.is_empty() || state.has_dismissed_owner(key);
+
     Some(Tombstone {
         key: key.name,
         incarnation: multi_region.incarnation,
         stamp: multi_region.stamp(),
         report_to,
         deleted_at: log_time,
-        proofs: if multi_region.abandoned.is_empty() && !may_relay {
-            Vec::new()
-        } else {
+        proofs: if needs_proofs {
             multi_region.proofs.clone()
+        } else {
+            Vec::new()
         },
         abandoned: match multi_region.role {
             Role::Primary => multi_region.abandoned.clone(),

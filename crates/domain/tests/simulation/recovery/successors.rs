@@ -252,6 +252,35 @@ fn partner_learns_of_a_deletion_after_the_owner_was_recreated() {
     assert!(world.regions[2].state.key(&key).is_none());
 }
 
+#[test]
+fn partner_that_missed_the_failover_learns_of_a_deletion() {
+    let mut world = installation(1, 3, None);
+    world.protect(OWNER, true).unwrap();
+    let key = world.create_ordinary_key(OWNER).unwrap();
+    world.converge();
+
+    // The third site yields, but receives no record from the successor.
+    let order = [1, 2, 0].map(|here| world.regions[here].name.clone());
+    world.regions[OWNER].cut_off = true;
+    *world.resolve(&[1, 2], vec![order[2].clone()]) = order.to_vec();
+    for here in [2, SUCCESSOR] {
+        world.learn_resolution(here);
+    }
+    world.settle_losses(SUCCESSOR);
+    world.deliver_due(SUCCESSOR, 2);
+    world.network.broken_links = vec![(SUCCESSOR, 2)];
+
+    dismiss_owner(&mut world);
+    delete(&mut world, SUCCESSOR, &key);
+    pass_a_month(&mut world);
+    let holders = |world: &World| [1, 2].map(|here| world.regions[here].state.key(&key).is_some());
+    assert_eq!(holders(&world), [false, true]);
+
+    world.network.broken_links.clear();
+    run_rounds(&mut world);
+    assert_eq!(holders(&world), [false; 2]);
+}
+
 /// A handover from a faulty primary would leave a partner with the role, and with no failback due.
 #[test]
 fn partner_deletes_a_key_only_after_a_dismissal_at_its_level() {

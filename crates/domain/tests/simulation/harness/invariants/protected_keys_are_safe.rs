@@ -142,7 +142,7 @@ impl Invariant for ProtectedKeysAreSafe {
                         .is_err()
                         && state.aliases_of_key(&name).next().is_none()
                 }
-                (true, None) if is_dismissed && !key.is_replica() => {
+                (true, None) if is_dismissed && !key.is_replica() && matches!(command, Command::Pulse(_)) => {
                     self.deleted.insert(name);
                     self.has_waited(entry, name)
                 }
