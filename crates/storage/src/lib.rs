@@ -20,6 +20,7 @@ mod field;
 pub mod fuzzing;
 mod image;
 mod log;
+mod progress_log;
 mod random;
 mod snapshot;
 mod state_hash;
@@ -34,6 +35,7 @@ pub use image::{
     OnRow,
 };
 pub use log::{FatalHook, LogMark, LogOptions, LogRecord, LogStore};
+pub use progress_log::ProgressLog;
 pub use snapshot::{
     SNAPSHOT_FORMAT_VERSION, SnapshotChunk, SnapshotHealth, SnapshotInfo, SnapshotOptions, SnapshotReader,
     SnapshotReceiver, SnapshotRows, SnapshotStore,

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
-use kms_storage::{DataFolder, DiskMonitor, ImageOptions, SnapshotOptions, SnapshotStore};
+use kms_storage::{
+    DataFolder, DiskMonitor, ImageOptions, LogStore, ProgressLog, SnapshotOptions, SnapshotStore,
+};
 use openraft::errors::RaftError;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -30,9 +32,12 @@ use crate::network::{
 };
 use crate::settings::RaftSettings;
 use crate::state_machine::{
-    EFFECTS_WAITING_MAX, EffectSender, EmittedEffect, EventRecorder, ImageFeed, StateMachine, blocking,
+    EFFECTS_WAITING_MAX, EffectSender, EmittedEffect, EventRecorder, ImageFeed, StateMachine, View, blocking,
     recover,
 };
+
+/// A node logs its progress while more entries than this wait to be applied.
+const QUIET_BACKLOG_ENTRIES_MAX: u64 = 10_000;
 
 /// What a node needs to start.
 pub struct NodeOptions {
@@ -133,13 +138,20 @@ impl Node {
         let expected = ExpectedEntries::default();
         let network = NetworkFactory::new(Arc::clone(&peers), expected.clone());
         let log = RaftLog::new(disk.log().clone(), settings.append_bytes_max);
+
+        // openraft may replay the log before it returns.
+        let cancel = CancellationToken::new();
+        let cancel_on_failure = cancel.clone().drop_guard();
+        let backlog = log_backlog(views.clone(), disk.log().clone());
+        tokio::spawn(cancel.clone().run_until_cancelled_owned(backlog));
+
         let raft = openraft::Raft::new(identity.node_id, config, network, log, machine).await;
         let raft = raft.map_err(|error| match error {
             RaftError::APIError(error) => StartError::Settings(error.to_string()),
             RaftError::Fatal(error) => StartError::State(describe::fatal(&error)),
         })?;
+        cancel_on_failure.disarm();
 
-        let cancel = CancellationToken::new();
         let observed = observe(&raft, leads, local.watch_superseded(), cancel.clone());
         peers.follow(observed.membership.clone());
         let verifier = CallerVerifier::new(Arc::clone(&local), Arc::clone(&peers), raft.clone());
@@ -204,5 +216,18 @@ impl Node {
             node,
             effects: effects_rx,
         })
+    }
+}
+
+/// Logs the progress of a node that has many entries to apply, as after a restart or a received snapshot.
+async fn log_backlog(views: watch::Receiver<Arc<View>>, log: LogStore) {
+    loop {
+        tokio::time::sleep(ProgressLog::INTERVAL).await;
+
+        let applied = views.borrow().applied_index().unwrap_or(0);
+        let last = log.last().map_or(0, |last| last.index);
+        if last.saturating_sub(applied) > QUIET_BACKLOG_ENTRIES_MAX {
+            tracing::info!("applying the log: at entry {applied} of {last}");
+        }
     }
 }

@@ -3,7 +3,9 @@
 
 use kms_domain::State;
 use kms_domain::state::StateLoader;
-use kms_storage::{DataFolder, ImageOptions, ImageOutcome, ImageStore, SnapshotStore, StorageError};
+use kms_storage::{
+    DataFolder, ImageOptions, ImageOutcome, ImageStore, ProgressLog, SnapshotStore, StorageError,
+};
 
 use super::Recovered;
 use super::snapshot::{decode_membership, decode_row, finish_loading, meta_of, read_state};
@@ -20,8 +22,10 @@ pub(crate) fn recover(
 ) -> Result<(Recovered, ImageStore), StorageError> {
     let snapshot = snapshots.current().map(|info| info.last);
     let mut loader = StateLoader::default();
+    let mut progress = ProgressLog::start("loading the state image", "rows");
     let (image, outcome) = ImageStore::open(disk, snapshot.as_ref(), options, &mut |_, value| {
         loader.add(decode_row(value).map_err(|error| error.to_string())?);
+        progress.advance(1);
         Ok(())
     });
 

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kms_domain::state::StateLoader;
 use kms_domain::{Row, State};
-use kms_storage::{SnapshotInfo, SnapshotReader, SnapshotReceiver, SnapshotStore, StateHash, StorageError};
+use kms_storage::{
+    ProgressLog, SnapshotInfo, SnapshotReader, SnapshotReceiver, SnapshotStore, StateHash, StorageError,
+};
 use openraft::{RaftSnapshotBuilder, Snapshot};
 use prost::Message;
 
@@ -145,9 +147,11 @@ pub(crate) fn persist(store: &SnapshotStore, snapshot: SnapshotData) -> Result<(
 pub(crate) fn read_state(reader: SnapshotReader) -> Result<(State, StateHash), StorageError> {
     let hash = reader.info().state_hash;
     let mut loader = StateLoader::default();
+    let mut progress = ProgressLog::start("loading the snapshot", "rows");
     for row in reader.rows() {
         let (_, value) = row?;
         loader.add(decode_row(&value)?);
+        progress.advance(1);
     }
     Ok((finish_loading(loader)?, hash))
 }

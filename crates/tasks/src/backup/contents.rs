@@ -16,7 +16,7 @@ use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
 use kms_raft::{AppliedId, FEATURE_LEVEL, Replay, decode_row, state_hash};
 use kms_seal::{Provider, Seal, SealError, Secret, decode_seals};
-use kms_storage::StorageError;
+use kms_storage::{ProgressLog, StorageError};
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::PathBuf;
@@ -69,7 +69,10 @@ impl Contents {
         let keyring = &self.keyring;
         let verified = keyring.verify_region_keys(state);
         verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
+
+        let mut progress = ProgressLog::start("decrypting the secrets in a backup", "rows");
         for row in state.rows() {
+            progress.advance(1);
             let verified = keyring.verify_row(state, &row);
             verified
                 .map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
@@ -294,9 +297,13 @@ fn load(
     };
     let decoded = frames.map(|frame| rows(frame?.expose()).map(decode).collect::<Result<Vec<Row>, _>>());
     let mut outcome = Ok(());
+    let mut progress = ProgressLog::start("loading a backup", "rows");
     let state = build(
         &mut decoded
             .map_while(|rows| rows.map_err(|error| outcome = Err(error)).ok())
+            .inspect(|rows| {
+                progress.advance(rows.len() as u64);
+            })
             .flatten(),
     );
     outcome?;

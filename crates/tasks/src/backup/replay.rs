@@ -14,6 +14,7 @@ use kms_domain::vocabulary::{KeyArn, MaterialId};
 use kms_domain::{Row, State};
 use kms_object_store::Download;
 use kms_raft::{FEATURE_LEVEL, Replay, ReplayEntry};
+use kms_storage::ProgressLog;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -208,6 +209,7 @@ impl Replayer<'_> {
     /// Applies segments until none follows. Returns the reason if the store has later changes all the same.
     async fn apply_all(&mut self, store: &BackupStore) -> Result<Option<String>, ContentsError> {
         let mut reported_at = Instant::now();
+        let mut progress = ProgressLog::start("replaying the archived log", "entries");
         loop {
             let start = self.verified.0;
             let page = store.segments_after(self.region.incarnation, start).await?;
@@ -232,6 +234,7 @@ impl Replayer<'_> {
                     ));
                 }
 
+                progress.advance(segment.last.saturating_sub(self.verified.0));
                 if let Err(error) = self.apply(segment, download?) {
                     let reason = format!("{}: {error}", store.segment_location(segment));
                     // An interrupted download is no reason to give up changes.
