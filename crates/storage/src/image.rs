@@ -35,7 +35,7 @@ pub struct ImageOptions {
     /// The obsolete data that an image of any size may hold without being rebuilt, in bytes.
     pub surplus_bytes: u64,
     /// The maximum size of queued changes, in bytes. Beyond it, the image drops the queue and requests a
-    /// rebuild.
+    /// rebuild. During a rebuild, the limit grows by what has been rebuilt.
     pub queue_bytes_max: usize,
     /// How long changes are batched before they are written, in milliseconds.
     pub gather_ms: u64,

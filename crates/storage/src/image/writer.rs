@@ -38,6 +38,9 @@ struct State {
     mode: Mode,
     queue: VecDeque<ImageBatch>,
     queue_bytes: usize,
+    /// What a rebuild has written, until the changes that waited for it are written too. The queue may exceed its
+    /// limit by this much, or a large image could never be rebuilt under load.
+    rebuilt_bytes: usize,
     rebuild: Option<(ImageRows, ImageMeta)>,
     /// Incremented whenever the queue is reset, so that the writer can recognize work from before the reset.
     generation: u64,
@@ -66,6 +69,7 @@ impl Shared {
             mode,
             queue: VecDeque::new(),
             queue_bytes: 0,
+            rebuilt_bytes: 0,
             rebuild: None,
             generation: 0,
             last_rebuild: None,
@@ -94,7 +98,7 @@ impl Shared {
         if state.mode != Mode::Following {
             return;
         }
-        if state.queue_bytes + bytes > self.options.queue_bytes_max {
+        if state.queue_bytes + bytes > self.options.queue_bytes_max.saturating_add(state.rebuilt_bytes) {
             tracing::warn!(
                 bytes_max = self.options.queue_bytes_max,
                 "the state image has fallen too far behind and will be rebuilt"
@@ -230,6 +234,7 @@ impl State {
         self.generation += 1;
         self.queue.clear();
         self.queue_bytes = 0;
+        self.rebuilt_bytes = 0;
         self.rebuild = None;
         self.persisted_index = None;
     }
@@ -253,6 +258,9 @@ impl State {
             self.queue_bytes -= size_bytes(&batch);
             changes.append(&batch.changes);
             last = Some(batch.meta);
+        }
+        if self.queue.is_empty() {
+            self.rebuilt_bytes = 0;
         }
         last.map(|meta| Work::Changes(changes, meta))
     }
@@ -342,6 +350,7 @@ fn write_all(
             }
             let full = std::mem::take(&mut changes);
             image.append(&full)?;
+            shared.lock().rebuilt_bytes += full.encoded_bytes();
         }
     }
 
