@@ -33,8 +33,7 @@ const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const ROWS_PER_PAUSE: usize = 256;
 const PAUSE_MAX: Duration = Duration::from_millis(4);
 
-/// The limit of all pauses of one snapshot. A shutdown waits for a running snapshot, and a requested snapshot
-/// may wait for two.
+/// The limit of all pauses of one snapshot. A requested snapshot may wait for two.
 const TOTAL_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The contents of a snapshot.

@@ -29,6 +29,10 @@ use std::time::Duration;
 /// How long the exiting process waits for a blocked standard error.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a node that has shut down waits for work that grows with its state, such as a snapshot or freeing memory.
+/// Nothing durable depends on that work.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -204,7 +208,9 @@ fn run_protected(config: Config) -> Result<(), node::NodeError> {
         what: "starting threads",
         source,
     })?;
-    runtime.block_on(node::run(config))
+    let outcome = runtime.block_on(node::run(config));
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    outcome
 }
 
 #[cfg(test)]
