@@ -25,6 +25,9 @@ const CHAIN_SEGMENTS_MAX: usize = 2_000;
 /// The least time between two such backups. A burst of new keys can write that many segments in seconds.
 const CHAIN_AGE_MIN: Duration = Duration::from_secs(300);
 
+/// Bytes counted for each segment in addition to its size, because a restore needs a request for each.
+const SEGMENT_OVERHEAD_BYTES: u64 = 32 << 10;
+
 /// The result of examining the store.
 pub(super) enum Examined {
     /// A restore would not start from a backup of this incarnation.
@@ -64,8 +67,14 @@ impl Coverage {
             && view.state.root_key_id().map(RootKeyId) == self.base.head.root_key_id()
     }
 
+    /// Whether a full backup should start a new chain. A large backup also waits for segments of half its size, so
+    /// that the cost of backups for each change does not grow with the state.
     pub(super) fn is_too_long(&self, now: jiff::Timestamp) -> bool {
+        let segments = self.files.iter().filter(|file| file.segment.is_some());
+        let segment_bytes: u64 = segments.map(|file| file.bytes + SEGMENT_OVERHEAD_BYTES).sum();
+
         self.files.len() > CHAIN_SEGMENTS_MAX
+            && segment_bytes >= self.base.file.bytes / 2
             && now
                 .duration_since(timestamp(self.base.head.made_at_ms))
                 .unsigned_abs()
