@@ -1,12 +1,12 @@
 //! Tracks the last use of each key in memory and writes it to the log in batches, so that cryptographic calls
 //! need no log entry.
 //!
-//! A crash loses at most [`FLUSH_INTERVAL`] of uses, and a clean shutdown loses none. Other nodes query
-//! unflushed uses when they need them (`unflushed_uses.rs`). If more than `KEYS_MAX` keys are used between
-//! flushes, the excess uses are dropped and counted in `kms_key_usages_dropped_total`.
+//! A crash loses the unflushed uses: those of one [`FLUSH_INTERVAL`], or of several if very many keys are in use. Other
+//! nodes query unflushed uses when they need them (`unflushed_uses.rs`). If more than `KEYS_MAX` keys have one, the
+//! uses of further keys are dropped and counted in `kms_key_usages_dropped_total`.
 
 use kms_domain::Operation;
-use kms_domain::limits::KEY_USAGES_PER_COMMAND_MAX;
+use kms_domain::limits::{KEY_USAGES_PER_COMMAND_MAX, KEYS_PER_ACCOUNT_MAX};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::KeyUsageRow;
 use kms_domain::vocabulary::Timestamp;
@@ -20,7 +20,12 @@ use std::time::Duration;
 pub const FLUSH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The maximum number of keys with an unflushed use.
-const KEYS_MAX: usize = 20_000;
+const KEYS_MAX: usize = KEYS_PER_ACCOUNT_MAX;
+
+/// A periodic flush writes this many keys, or one in [`FLUSHES_PER_BACKLOG`] if that is more. The other uses wait, so
+/// that a load on many keys does not cost a changed row for each call.
+const KEYS_PER_FLUSH: usize = 20_000;
+const FLUSHES_PER_BACKLOG: usize = 10;
 
 /// The latest unflushed use of each key on this node.
 #[derive(Default)]
@@ -58,6 +63,11 @@ impl KeyUsages {
     /// The latest unflushed use of a key.
     pub fn newest_of(&self, key: &KeyName) -> Option<KeyUsageRow> {
         self.newest().get(key).cloned()
+    }
+
+    /// Returns the number of keys after which a periodic flush stops.
+    pub fn keys_per_flush(&self) -> usize {
+        KEYS_PER_FLUSH.max(self.newest().len() / FLUSHES_PER_BACKLOG)
     }
 
     /// Returns the next batch to flush, starting after the key `after`, or an empty batch at the end. The
@@ -129,6 +139,8 @@ mod tests {
         for n in 0..=u32::try_from(KEYS_MAX).unwrap() {
             usages.record(key(n), Operation::Sign, Timestamp(1), None);
         }
+        assert_eq!(usages.keys_per_flush(), KEYS_MAX / FLUSHES_PER_BACKLOG);
+
         let (mut total, mut after) = (0, None);
         loop {
             let batch = usages.batch(after.as_ref());

@@ -1,6 +1,7 @@
 //! Writes the last use of each key to the log, in batches.
 
 use kms_domain::model::command::NoteKeyUsage;
+use kms_domain::model::key::KeyName;
 use kms_domain::{Command, Proposal};
 use kms_platform::clock::Clock;
 use kms_raft::Node;
@@ -15,31 +16,55 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for one batch during shutdown. It is short so that a lost quorum does not delay the exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Flushes the pending uses periodically until the node stops.
+/// The timeout for all batches during shutdown.
+const SHUTDOWN_TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Flushes the pending uses periodically until the node stops. Each flush continues where the last one stopped.
 pub(super) async fn flush_periodically(raft: Node, clock: Clock, usage: Arc<KeyUsages>) {
     let mut tick = interval_at(Instant::now() + FLUSH_INTERVAL, FLUSH_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut after = None;
     loop {
         tick.tick().await;
-        flush(&raft, &clock, &usage, PROPOSAL_TIMEOUT).await;
+        after = flush(
+            &raft,
+            &clock,
+            &usage,
+            after,
+            usage.keys_per_flush(),
+            PROPOSAL_TIMEOUT,
+        )
+        .await;
     }
 }
 
 /// Flushes the pending uses once more before the node stops.
 pub(super) async fn flush_at_shutdown(raft: &Node, clock: &Clock, usage: &KeyUsages) {
-    flush(raft, clock, usage, SHUTDOWN_TIMEOUT).await;
+    let flushing = flush(raft, clock, usage, None, usize::MAX, SHUTDOWN_TIMEOUT);
+    if tokio::time::timeout(SHUTDOWN_TOTAL_TIMEOUT, flushing)
+        .await
+        .is_err()
+    {
+        tracing::warn!("the last uses of some keys were not recorded before the shutdown");
+    }
 }
 
-/// Proposes all pending uses. A batch that fails stays pending for the next flush. Applying a batch twice is
-/// harmless, because the newest use of a key wins.
-async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration) {
-    let mut after = None;
-    loop {
+/// Proposes the pending uses of about `keys_max` keys that follow `after`, and returns where the next flush starts.
+///
+/// A batch that fails stays pending. Applying a batch twice is harmless, because the newest use of a key wins.
+async fn flush(
+    raft: &Node,
+    clock: &Clock,
+    usage: &KeyUsages,
+    mut after: Option<KeyName>,
+    keys_max: usize,
+    timeout: Duration,
+) -> Option<KeyName> {
+    let mut keys = 0;
+    while keys < keys_max {
         let usages = usage.batch(after.as_ref());
-        let Some(last) = usages.last() else {
-            return;
-        };
-        after = Some(last.key);
+        let last = usages.last()?.key;
+
         let proposal = Proposal::internal(
             clock.now(),
             Command::NoteKeyUsage(NoteKeyUsage {
@@ -53,8 +78,12 @@ async fn flush(raft: &Node, clock: &Clock, usage: &KeyUsages, timeout: Duration)
             },
             Err(error) => {
                 tracing::debug!(%error, "cannot record the last use of keys; will retry");
-                return;
+                break;
             }
         }
+
+        after = Some(last);
+        keys += usages.len();
     }
+    after
 }
