@@ -20,6 +20,9 @@ use tokio::time::Instant;
 /// The timeout for a step that needs a quorum.
 pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The time after which a long call reports its progress, if the client accepts that.
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The name of an admin call, used as the action to authorize.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OperatorCall(pub(crate) &'static str);
@@ -37,6 +40,8 @@ pub(crate) struct AdminCall {
     pub(crate) service: Arc<Service>,
     pub(crate) call: Arc<Call<OperatorCall>>,
     pub(crate) role: Role,
+    /// Present if the client repeats the call after [`OperationError::in_progress`]. The repetitions share it.
+    pub(crate) progress_token: Option<String>,
 }
 
 impl AdminCall {
@@ -47,6 +52,7 @@ impl AdminCall {
         service: Arc<Service>,
         call: Arc<Call<OperatorCall>>,
         role: Role,
+        progress_token: Option<String>,
     ) -> Result<Self, OperationError> {
         Authorizer::new(&call, &parts.raft.view().state).region()?;
         Ok(Self {
@@ -54,6 +60,7 @@ impl AdminCall {
             service,
             call,
             role,
+            progress_token,
         })
     }
 

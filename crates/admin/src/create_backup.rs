@@ -2,14 +2,15 @@
 //! writes one to the location of the scheduled backups.
 
 use crate::TRANSFER_TIMEOUT;
-use crate::call::{AdminCall, QUORUM_TIMEOUT};
+use crate::call::{AdminCall, PROGRESS_INTERVAL, QUORUM_TIMEOUT};
 use futures_util::{Stream, stream};
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
-use kms_tasks::backup::{BackupCreator, StoreError};
+use kms_tasks::backup::BackupCreator;
 use std::pin::Pin;
-use tokio::time::Instant;
+use std::sync::Arc;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 /// The response stream.
@@ -50,31 +51,38 @@ impl AdminCall {
             return Err(KmsError::UnsupportedOperation(reason.to_owned()).into());
         }
 
-        let storing = tokio::spawn(Box::pin(async move {
-            let written = backups.write_checked().await;
-            let written =
-                written.inspect_err(|error| tracing::error!(%error, "the requested backup failed"))?;
-            let pruned = backups.prune().await;
-            Ok::<_, StoreError>(v1::StoreBackupResponse {
-                location: written.location.to_string(),
-                size_bytes: written.bytes,
-                node_id,
-                warning: pruned
-                    .err()
-                    .map(|error| format!("older backups were kept: {error}")),
-            })
-        }));
+        let mut backup = Arc::clone(&backups).request_backup(self.progress_token.as_deref());
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
+        while Instant::now() < deadline {
+            let report_at = deadline.min(Instant::now() + PROGRESS_INTERVAL);
+            if let Ok(outcome) = timeout_at(report_at, backup.outcome()).await {
+                return outcome.map_err(|reason| {
+                    KmsError::DependencyTimeout(format!("node {node_id} did not store a backup: {reason}"))
+                        .into()
+                });
+            }
+            self.report_backup_progress()?;
+        }
 
-        match tokio::time::timeout(TRANSFER_TIMEOUT, storing).await {
-            Ok(Ok(Ok(response))) => Ok(response),
-            Ok(Ok(Err(error))) => Err(KmsError::DependencyTimeout(format!(
-                "node {node_id} did not store a backup: {error}"
-            ))
-            .into()),
-            Ok(Err(error)) => Err(KmsError::Internal(format!("the backup task failed: {error}")).into()),
-            Err(_) => Err(OperationError::Timeout(format!(
-                "node {node_id} is still writing the backup; `kmsctl status` shows its age when it is complete"
-            ))),
+        Err(OperationError::Timeout(format!(
+            "node {node_id} is still writing the backup; `kmsctl status` shows its age when it is complete"
+        )))
+    }
+
+    /// Ends the call with a report if this node's work on a large backup is advancing, and the client accepts that.
+    pub(crate) fn report_backup_progress(&self) -> Result<(), OperationError> {
+        match self
+            .backups
+            .as_ref()
+            .and_then(|backups| backups.current_progress())
+        {
+            Some(progress) if self.progress_token.is_some() => {
+                let node_id = self.config.node_id;
+                Err(OperationError::in_progress(format!(
+                    "node {node_id} is {progress}"
+                )))
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response};
 use kms_platform::errors::OperationError;
 use kms_platform::identity::{Operator, Peer};
+use kms_proto::admin_access::PROGRESS_HEADER;
 use kms_service::Service;
 use kms_service::audit::AuditPayload;
 use kms_service::call::request_id;
@@ -18,6 +19,9 @@ use serde_json::value::RawValue;
 use std::sync::Arc;
 use tonic::Status;
 use tonic::body::Body;
+
+/// A longer progress token is ignored.
+const PROGRESS_TOKEN_BYTES_MAX: usize = 64;
 
 type HttpResult = Result<Response<Body>, Status>;
 
@@ -69,12 +73,17 @@ impl Dispatch {
 
         let shared = Arc::clone(&service);
         let role = operator.identity.role;
+        let progress_token = headers
+            .get(PROGRESS_HEADER)
+            .and_then(|token| token.to_str().ok())
+            .filter(|token| token.len() <= PROGRESS_TOKEN_BYTES_MAX)
+            .map(str::to_owned);
         let execute = move |call, mut request: Box<dyn AdminRequest>| async move {
             if let Err(refusal) = checked {
                 request.zeroize_secrets();
                 return Err(refusal.error);
             }
-            let node = AdminCall::begin(parts, shared, call, role)?;
+            let node = AdminCall::begin(parts, shared, call, role, progress_token)?;
             request.execute(node).await
         };
         let result = match call {

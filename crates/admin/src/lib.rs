@@ -61,7 +61,7 @@ use kms_keyring::Keyring;
 use kms_keyring::seal::manager::SealManager;
 use kms_platform::clock::Clock;
 use kms_platform::config::Config;
-use kms_platform::errors::OperationError;
+use kms_platform::errors::{Cause, OperationError};
 use kms_platform::identity::{Operator, Peer};
 use kms_platform::readiness::Readiness;
 use kms_platform::tls::ListenerTls;
@@ -182,6 +182,9 @@ pub fn log_outcome(call: &'static str, operator: &Operator, error: Option<&Opera
     match error {
         None if call == UNLOGGED_CALL => {}
         None => tracing::info!(call, %operator, "operator call"),
+        Some(progress @ OperationError::Caused(_, Cause::InProgress)) => {
+            tracing::info!(call, %operator, %progress, "operator call in progress");
+        }
         Some(error) => tracing::info!(call, %operator, %error, "operator call refused"),
     }
 }

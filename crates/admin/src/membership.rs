@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::call::{AdminCall, QUORUM_TIMEOUT};
+use crate::call::{AdminCall, PROGRESS_INTERVAL, QUORUM_TIMEOUT};
 use crate::convert::members;
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
@@ -11,8 +11,8 @@ use kms_proto::admin::v1;
 use kms_raft::{MembershipError, NewNode, Node, NodeId, StoreId};
 use tokio::time::Instant;
 
-/// The timeout for a membership change. It is shorter than kmsctl's, so that the operator receives the error
-/// that shows a new node's progress.
+/// The timeout for a membership change that reports no progress. It is shorter than kmsctl's, so that the operator
+/// receives the error that shows how far a new node is.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 
 impl AdminCall {
@@ -23,7 +23,11 @@ impl AdminCall {
     ) -> Result<v1::AddNodeResponse, OperationError> {
         let new = required_node(request.node)?;
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        self.raft.add_node(&new, deadline).await?;
+        let report_at = self
+            .progress_token
+            .is_some()
+            .then(|| Instant::now() + PROGRESS_INTERVAL);
+        self.raft.add_node_with_report(&new, report_at, deadline).await?;
         let members = members(&self.raft.status());
         Ok(v1::AddNodeResponse { members })
     }

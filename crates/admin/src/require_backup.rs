@@ -77,6 +77,8 @@ impl AdminCall {
         if matches!(tokio::time::timeout(COVERAGE_TIMEOUT, covered).await, Ok(Ok(_))) {
             return Ok(());
         }
+        self.report_backup_progress()?;
+
         let findings = self.backups.as_ref().map(|backups| backups.checks().findings);
         let reason = findings.and_then(|findings| {
             findings

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kms_proto::admin::v1::CreateBackupRequest;
+use kms_proto::admin_access::CAUSE_IN_PROGRESS;
 use kms_setup::signer::TemporaryOperator;
 use prost::Message;
 use tokio::sync::OnceCell;
@@ -35,6 +36,7 @@ use self::fallback::Fallback;
 use self::rpc::{CREATE_BACKUP, Method};
 use crate::config::Context;
 use crate::failure::Failure;
+use crate::output::print_stderr;
 
 /// The gRPC metadata key of the request id.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
@@ -260,6 +262,28 @@ impl Connection {
         self.call_method(Method { repeat, ..Q::METHOD }, request)
     }
 
+    /// Sends a change whose duration grows with the region, as with [`Repeat::Unsafe`]. Each time that the node reports
+    /// progress instead of a result, it prints the report and repeats the call with a new time limit.
+    pub(crate) async fn call_with_progress<Q: Rpc>(&self, request: Q) -> Result<Q::Response, Failure> {
+        let method = Method {
+            repeat: Repeat::Unsafe,
+            ..Q::METHOD
+        };
+        let mut call = EncodedCall::new(method, request.encode_to_vec(), self.request_id());
+        call.progress_token = uuid::Uuid::new_v4().to_string().parse().ok();
+
+        loop {
+            match self.send_unary(&call).await {
+                Err(Failure::Service {
+                    cause: Some(cause),
+                    message,
+                    ..
+                }) if cause == CAUSE_IN_PROGRESS => print_stderr(&message),
+                result => return result,
+            }
+        }
+    }
+
     /// Like [`Self::call`], for a response that may exceed gRPC's usual limit of 4 MiB.
     pub(crate) fn call_large<Q: Rpc>(
         &self,
@@ -290,8 +314,11 @@ impl Connection {
     async fn call_method<Q: Rpc>(&self, method: Method, request: Q) -> Result<Q::Response, Failure> {
         let call = EncodedCall::new(method, request.encode_to_vec(), self.request_id());
         drop(request);
+        self.send_unary(&call).await
+    }
 
-        let (node, Reply::Message(response)) = self.send(&call).await? else {
+    async fn send_unary<R: Message + Default>(&self, call: &EncodedCall) -> Result<R, Failure> {
+        let (node, Reply::Message(response)) = self.send(call).await? else {
             unreachable!("no request of a streaming method implements Rpc");
         };
         decode(response).map_err(|status| call.failure(&status, &node.url))

@@ -1,4 +1,4 @@
-//! The metadata with which the admin API reports missing rights and receives approvals.
+//! The metadata with which the admin API reports missing rights and progress, and receives approvals.
 
 /// The gRPC metadata key of an approval. A request may have several.
 pub const APPROVAL_HEADER: &str = "concord-approval";
@@ -8,6 +8,13 @@ pub const REQUEST_CODE_KEY: &str = "request_code";
 
 /// The cause of an AccessDeniedException from the admin API, where policies and grants play no part.
 pub const CAUSE_ADMIN_ACCESS: &str = "ADMIN_ACCESS";
+
+/// The gRPC metadata key with which a client offers to repeat a long call after [`CAUSE_IN_PROGRESS`]. Its value is a
+/// random token, which the repetitions share.
+pub const PROGRESS_HEADER: &str = "concord-progress";
+
+/// The cause of a DependencyTimeoutException for work that is advancing. The message says how far it is.
+pub const CAUSE_IN_PROGRESS: &str = "IN_PROGRESS";
 
 /// Returns the region that issued a request code, which is the text before its first period.
 pub fn region_of_request_code(code: &str) -> Option<&str> {

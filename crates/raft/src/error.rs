@@ -73,6 +73,9 @@ pub enum MembershipError {
     /// The operation did not finish in time. The text says how far it got.
     #[error("{0}")]
     Unreachable(String),
+    /// A new node is catching up. The text says how far it is, and repeating the call continues to wait.
+    #[error("{0}")]
+    InProgress(String),
     /// The change may or may not have been committed. The node's status shows which.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),

@@ -10,6 +10,7 @@ mod raft_network;
 mod service;
 mod snapshot_inbox;
 mod snapshot_sender;
+mod snapshot_transfers;
 mod unknown_callers;
 mod vote_stream;
 
@@ -24,5 +25,6 @@ pub(crate) use piggyback::ExpectedEntries;
 pub(crate) use raft_network::NetworkFactory;
 pub use service::RaftService;
 pub(crate) use snapshot_inbox::SnapshotInbox;
+pub(crate) use snapshot_transfers::TransferProgress;
 pub(crate) use unknown_callers::CallerVerifier;
 pub(crate) use vote_stream::VoteStream;

@@ -6,7 +6,8 @@ use kms_harness::disk_filling::change;
 use kms_harness::ledger::within;
 use kms_harness::namespace::isolated;
 use kms_harness::packet_filter::BandwidthLimit;
-use kms_harness::replacement::{lead, purge_logs};
+use kms_harness::programs;
+use kms_harness::replacement::{lead, purge_logs, start_new_node};
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_proto::kms::v1::ReplicateKeyRequest;
@@ -64,6 +65,38 @@ async fn log_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshot_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
     isolated(async || follower_catches_up(36, 600, true).await).await
+}
+
+/// The snapshot takes longer than the ten seconds after which the leader reports its progress.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn add_node_shows_the_progress_of_a_slow_snapshot() -> anyhow::Result<()> {
+    isolated(async || {
+        let mut cluster = TestCluster::start("slow-new-node", &[US], 1).await?;
+        let mut kms = any_kms(&cluster, US)?;
+        for _ in 0..140 {
+            let key = create_key(&mut kms, false).await?;
+            change(&mut kms, &key).await?;
+        }
+        purge_logs(&cluster, US).await?;
+
+        let node = start_new_node(&mut cluster, US).await?;
+        let port = cluster.port(&node, Endpoint::Raft);
+        let _limit = BandwidthLimit::towards(port, 2_400)?;
+        let mut command = programs::command(&cluster.binaries().kmsctl);
+        command.arg("--config").arg(cluster.kmsctl_config());
+        command.args(["--context", US, "--output", "json", "region", "add-node"]);
+        let output = command.arg(format!("2=127.0.0.1:{port}")).output().await?;
+
+        let progress = String::from_utf8(output.stderr)?;
+        assert!(output.status.success(), "{progress}");
+        assert!(progress.starts_with("node 2 "), "{progress}");
+        let printed: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+        assert_eq!(printed["Members"][1]["Voter"], true, "{printed}");
+        same_state_hash(&cluster, US).await?;
+        cluster.passed();
+        Ok(())
+    })
+    .await
 }
 
 /// The backlog fits into one request, which would take longer than its timeout.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyper::http::uri::PathAndQuery;
 use kms_proto::admin::v1::BackupPiece;
+use kms_proto::admin_access::PROGRESS_HEADER;
 use prost::Message;
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::client::Grpc;
@@ -24,6 +25,8 @@ pub(super) struct EncodedCall {
     pub(super) method: Method,
     /// The request id.
     pub(super) id: String,
+    /// Offers the node to repeat the call after a report of its progress.
+    pub(super) progress_token: Option<AsciiMetadataValue>,
     /// The request. It may contain a secret, so its buffer is erased when the last reference is dropped.
     message: Bytes,
 }
@@ -39,6 +42,7 @@ impl EncodedCall {
         Self {
             method,
             id,
+            progress_token: None,
             message: Bytes::from_owner(Zeroizing::new(message)),
         }
     }
@@ -52,6 +56,9 @@ impl EncodedCall {
             .parse()
             .expect("request ids are checked to be visible ASCII when they are parsed");
         request.metadata_mut().insert(INVOCATION_ID, id);
+        if let Some(token) = &self.progress_token {
+            request.metadata_mut().insert(PROGRESS_HEADER, token.clone());
+        }
         request
     }
 

@@ -17,6 +17,7 @@ impl From<MembershipError> for OperationError {
             MembershipError::Unconfirmed(text) => Self::Unavailable(text),
             MembershipError::Refused(text) => KmsError::Validation(text).into(),
             MembershipError::Unreachable(text) => Self::Timeout(text),
+            MembershipError::InProgress(text) => Self::in_progress(text),
             MembershipError::Unknown(_) => Self::Unknown(error.to_string()),
             MembershipError::Fatal(_) => Self::Unavailable(error.to_string()),
         }

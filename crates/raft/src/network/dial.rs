@@ -10,6 +10,7 @@ use tonic::transport::Channel;
 
 use super::local_node::LocalNode;
 use super::peer::Peer;
+use super::snapshot_transfers::SnapshotTransfers;
 use crate::log_store::PeerDisks;
 use crate::settings::{MESSAGE_BYTES_MAX, RaftSettings};
 use crate::type_config::{Member, NodeId, StoredMembership};
@@ -38,6 +39,7 @@ pub(crate) struct Peers {
     /// Set once the Raft core has started.
     membership: OnceLock<watch::Receiver<Arc<StoredMembership>>>,
     pub(crate) disks: PeerDisks,
+    pub(crate) transfers: SnapshotTransfers,
 }
 
 impl Peers {
@@ -49,6 +51,7 @@ impl Peers {
             shared: Mutex::new(HashMap::new()),
             membership: OnceLock::new(),
             disks: PeerDisks::default(),
+            transfers: SnapshotTransfers::default(),
         }
     }
 

@@ -184,7 +184,13 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.follow_member();
-        let sending = snapshot_sender::send(&self.replication, vote, snapshot, option.hard_ttl());
+        let sending = snapshot_sender::send(
+            &self.replication,
+            &self.peers.transfers,
+            vote,
+            snapshot,
+            option.hard_ttl(),
+        );
         tokio::select! {
             sent = sending => sent,
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use kms_proto::internal::raft::v1 as pb;
-use kms_storage::{SnapshotChunk, SnapshotReader};
+use kms_storage::{ProgressLog, SnapshotChunk, SnapshotReader};
 use openraft::errors::{NetworkError, StreamingError};
 use openraft::raft::SnapshotResponse;
 
 use super::peer::{CallError, Peer};
 use super::raft_network::broken_transfer;
+use super::snapshot_transfers::{SnapshotTransfers, TransferAttempt};
 use crate::settings::transfer_time;
 use crate::state_machine::{RaftSnapshot, SnapshotData, blocking};
 use crate::type_config::{TypeConfig, Vote};
@@ -29,6 +30,7 @@ type Failed = StreamingError<TypeConfig>;
 /// Transfers a snapshot for as long as it makes progress. The peer then has `timeout` to install it.
 pub(super) async fn send(
     peer: &Peer,
+    transfers: &SnapshotTransfers,
     vote: Vote,
     snapshot: RaftSnapshot,
     timeout: Duration,
@@ -44,8 +46,9 @@ pub(super) async fn send(
         last_log_id,
         snapshot_name: name.clone(),
     };
+    let attempt = transfers.start(peer.node_id(), &name, reader.chunks());
     // The file stays open until the peer has installed the snapshot.
-    let _reader = transfer(peer, reader, &offer).await?;
+    let _reader = transfer(peer, reader, &offer, &attempt).await?;
 
     let message = pb::InstallSnapshotRequest {
         header: peer.header(),
@@ -69,10 +72,12 @@ async fn transfer(
     peer: &Peer,
     mut reader: Box<SnapshotReader>,
     offer: &pb::OfferSnapshotRequest,
+    attempt: &TransferAttempt<'_>,
 ) -> Result<Box<SnapshotReader>, Failed> {
     let total = reader.chunks();
     let mut next = None;
     let mut failures = 0;
+    let mut log = ProgressLog::start("sending a snapshot", "chunks");
     while next != Some(total) {
         let progress = match next {
             None => offer_snapshot(peer, offer.clone()).await,
@@ -86,7 +91,10 @@ async fn transfer(
         match progress {
             Ok(progress) => {
                 failures = 0;
-                next = Some(progress.next_chunk.min(total));
+                let received = progress.next_chunk.min(total);
+                log.advance(received.saturating_sub(next.unwrap_or(received)));
+                attempt.record(received);
+                next = Some(received);
             }
             Err(error) if failures == FAILURES_MAX => {
                 return Err(broken_transfer(error));

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Node;
 use crate::error::MembershipError;
-use crate::network::CallError;
+use crate::network::{CallError, TransferProgress};
 use crate::type_config::NodeId;
 
 /// Maximum lag of a caught-up learner, in entries. It must also have every entry from before the wait began.
@@ -17,8 +17,7 @@ const LAG_ENTRIES_MAX: u64 = 100;
 /// Interval between progress checks.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Time without progress after which the leader probes the node. A snapshot transfer shows no progress until
-/// it completes.
+/// Time without progress after which the leader probes the node.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
 /// How long a node may reject calls or be unreachable before the wait fails. It may be restarting, or may
@@ -54,16 +53,32 @@ impl FailureTolerance {
     }
 }
 
+/// When a wait for a joining node ends although the node is not ready.
+#[derive(Clone, Copy)]
+pub(super) struct WaitLimits {
+    /// From this time on, a node that has advanced ends the wait with [`MembershipError::InProgress`].
+    pub(super) report_at: Option<Instant>,
+    pub(super) deadline: Instant,
+}
+
+impl WaitLimits {
+    fn is_report_due(self) -> bool {
+        self.report_at.is_some_and(|at| Instant::now() >= at)
+    }
+}
+
 impl Node {
     /// Waits until a learner has every entry from before this call, and lags by at most [`LAG_ENTRIES_MAX`].
     pub(super) async fn wait_until_caught_up(
         &self,
         node_id: NodeId,
-        deadline: Instant,
+        limits: WaitLimits,
     ) -> Result<(), MembershipError> {
-        let (target, _) = self.progress_of(node_id);
+        let transfers = &self.inner.core.peers.transfers;
+        let (target, first_matched) = self.progress_of(node_id);
+        let mut first_transfer = None;
         let mut tolerance = FailureTolerance::default();
-        let mut last_matched = None;
+        let mut last_position = (None, None);
         let mut progressed_at = Instant::now();
 
         loop {
@@ -74,17 +89,26 @@ impl Node {
             }
 
             self.require_leader_role()?;
-            if matched != last_matched {
-                last_matched = matched;
+            let transfer = transfers.progress_of(node_id);
+            let position = (matched, transfer.map(|transfer| transfer.sent_chunks));
+            if position > last_position {
+                last_position = position;
+                tolerance = FailureTolerance::default();
                 progressed_at = Instant::now();
             } else if progressed_at.elapsed() >= STALL_MAX {
                 let response = tolerance.filter(self.probe_as_member(node_id).await);
                 response.map_err(|error| stays_learner(node_id, &error.to_string()))?;
             }
 
-            if Instant::now() >= deadline {
-                let has = matched.unwrap_or(0);
-                let reason = format!("it is at log entry {has} of {last} and still replicating");
+            first_transfer = first_transfer.or(transfer);
+            let has_advanced = matched != first_matched
+                || transfer.is_some_and(|now| now.is_installing() || transfer != first_transfer);
+            if has_advanced && tolerance.failing_since.is_none() && limits.is_report_due() {
+                let position = describe_position(transfer, matched, last);
+                return Err(MembershipError::InProgress(format!("node {node_id} {position}")));
+            }
+            if Instant::now() >= limits.deadline {
+                let reason = format!("it {}", describe_position(transfer, matched, last));
                 return Err(stays_learner(node_id, &reason));
             }
             tokio::time::sleep(POLL).await;
@@ -124,8 +148,9 @@ impl Node {
         &self,
         node_id: NodeId,
         index: u64,
-        deadline: Instant,
+        limits: WaitLimits,
     ) -> Result<(), MembershipError> {
+        let mut first_applied = None;
         let mut tolerance = FailureTolerance::default();
         loop {
             let reported = tolerance.filter(self.applied_index_of(node_id).await);
@@ -139,7 +164,14 @@ impl Node {
             if applied.is_some_and(|applied| applied >= index) {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
+
+            first_applied = first_applied.or(applied);
+            if let Some(applied) = applied.filter(|_| applied > first_applied && limits.is_report_due()) {
+                return Err(MembershipError::InProgress(format!(
+                    "node {node_id} has applied the log up to entry {applied} of {index}"
+                )));
+            }
+            if Instant::now() >= limits.deadline {
                 let applied = applied.unwrap_or(0);
                 return Err(MembershipError::Unreachable(format!(
                     "node {node_id} is now a voter, but has applied the log only up to entry {applied} of \
@@ -155,6 +187,17 @@ impl Node {
             return Ok(Some(0));
         };
         Ok(peer.identify(RESPONSE_TIMEOUT).await?.applied_index)
+    }
+}
+
+fn describe_position(transfer: Option<TransferProgress>, matched: Option<u64>, last: u64) -> String {
+    match transfer {
+        Some(transfer) if transfer.is_installing() => "is installing the snapshot".to_owned(),
+        Some(transfer) => format!(
+            "has received {} of the snapshot's {} chunks",
+            transfer.sent_chunks, transfer.total_chunks
+        ),
+        None => format!("is at log entry {} of {last}", matched.unwrap_or(0)),
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Node;
 use super::change::Goal;
+use super::joining::WaitLimits;
 use super::leadership::listed;
 use super::levels;
 use crate::error::MembershipError;
@@ -53,6 +54,20 @@ impl Node {
     /// # Errors
     /// [`MembershipError`].
     pub async fn add_node(&self, new: &NewNode, deadline: Instant) -> Result<(), MembershipError> {
+        self.add_node_with_report(new, None, deadline).await
+    }
+
+    /// Like [`Self::add_node`], for a caller that waits for as long as the node advances.
+    ///
+    /// # Errors
+    /// Also [`MembershipError::InProgress`], once `report_at` has passed and the node has advanced during this call.
+    pub async fn add_node_with_report(
+        &self,
+        new: &NewNode,
+        report_at: Option<Instant>,
+        deadline: Instant,
+    ) -> Result<(), MembershipError> {
+        let limits = WaitLimits { report_at, deadline };
         self.require_leader(deadline).await?;
         let core = &self.inner.core;
         let node_id = new.node_id;
@@ -65,14 +80,14 @@ impl Node {
 
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         if !voters.contains(&node_id) {
-            self.wait_until_caught_up(node_id, deadline).await?;
+            self.wait_until_caught_up(node_id, limits).await?;
             let mut grown = voters.clone();
             grown.insert(node_id);
             self.require_quorum_of(&[voters, grown], deadline).await?;
         }
 
         let voter_since = core.change(&Goal::Voter(node_id), deadline).await?;
-        self.wait_until_applied(node_id, voter_since, deadline).await
+        self.wait_until_applied(node_id, voter_since, limits).await
     }
 
     async fn member_to_add(

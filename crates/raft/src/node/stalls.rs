@@ -73,7 +73,12 @@ impl Core {
         let mut stalls = self.stalls();
         let members = responding.into_keys().map(|id| {
             let waiting = stalls.members.get(&id).copied().unwrap_or_default();
-            (id, waiting.at(pending(self.matched_index(id))))
+            let position = match self.peers.transfers.progress_of(id) {
+                Some(transfer) if transfer.is_installing() => None,
+                Some(transfer) => pending(self.matched_index(id)).map(|index| index + transfer.sent_chunks),
+                None => pending(self.matched_index(id)),
+            };
+            (id, waiting.at(position))
         });
         stalls.members = members.collect();
         stalls.commits = stalls.commits.at(committed);

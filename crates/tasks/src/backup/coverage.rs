@@ -2,6 +2,7 @@
 //! the replicated covered index, because its location or its contents may have changed.
 
 use super::findings::{Cause, lock};
+use super::progress::CountingReader;
 use super::sharing::Wait;
 use super::store::{Segment, StoredFile, timestamp};
 use super::{Backup, BackupStore, Backups, Catalog, StoreError, background};
@@ -290,12 +291,13 @@ impl Backups {
         } else {
             let store = BackupStore::open(&self.config)?;
             let name = file.name.clone();
+            let step = self.progress.start("reading back a backup");
             let verifying = background::run(async move || {
                 store
                     .store
                     .reader(&name)
                     .await
-                    .map(|download| verify(download, segment, signer))
+                    .map(|inner| verify(CountingReader { inner, step }, segment, signer))
             });
             verifying.await?.map_err(StoreError::unreadable)?
         };

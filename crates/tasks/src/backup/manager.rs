@@ -7,6 +7,8 @@ use super::contents::{carries, is_standalone};
 use super::coverage::Examined;
 use super::deleted_keys::RunningSearch;
 use super::findings::{Cause, Findings, lock};
+use super::progress::Progress;
+use super::requests::RequestedBackup;
 use super::schedule::{self, POLL_INTERVAL};
 use super::{
     Backup, BackupCreator, BackupStore, StoreError, StoredBackup, archiver, inspection, rehearsal,
@@ -23,7 +25,7 @@ use kms_proto::admin::v1::BackupChecks;
 use kms_raft::View;
 use kms_seal::Seal;
 use metrics::gauge;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
@@ -45,7 +47,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for reading the region's current state.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a backup waits for the one that the node is already writing.
+/// How long a backup waits for the one that the node is already writing, unless that one is advancing.
 const TURN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The node's in-memory state of its backup store.
@@ -79,6 +81,9 @@ pub struct Backups {
     pub(super) findings: Findings,
     pub(super) memory: Mutex<Memory>,
     pub(super) key_search: Mutex<Option<RunningSearch>>,
+    /// The recent requests of operators with their tokens, newest first.
+    pub(super) requests: Mutex<VecDeque<(String, RequestedBackup)>>,
+    pub(super) progress: Progress,
     /// The time of the newest backup that the node knows of.
     pub(super) newest: watch::Sender<Option<Timestamp>>,
     /// Held while a backup is written.
@@ -110,6 +115,8 @@ impl Backups {
             findings: Findings::default(),
             memory: Mutex::default(),
             key_search: Mutex::default(),
+            requests: Mutex::default(),
+            progress: Progress::default(),
             newest: watch::Sender::new(None),
             writing: tokio::sync::Mutex::new(()),
             examining: tokio::sync::Mutex::new(()),
@@ -129,6 +136,11 @@ impl Backups {
     /// is no backup, and `None` before the first measurement. It does not access the store, which may hang.
     pub fn age_s(&self) -> Option<f64> {
         lock(&self.memory).age_s
+    }
+
+    /// Describes how far this node is with writing or reading back a large backup, while that work advances.
+    pub fn current_progress(&self) -> Option<String> {
+        self.progress.current()
     }
 
     /// Reports the results of the checks, without accessing the store.
@@ -233,9 +245,17 @@ impl Backups {
     /// Writes a backup that contains every acknowledged change, after any that this node is already writing. The
     /// caller must have examined or claimed the store.
     pub async fn write(&self) -> Result<StoredBackup, StoreError> {
-        let busy = |_| StoreError::Other("another backup is still being written".to_owned());
-        let turn = timeout(TURN_TIMEOUT, self.writing.lock());
-        let _writing = turn.await.map_err(busy)?;
+        let _writing = loop {
+            match timeout(TURN_TIMEOUT, self.writing.lock()).await {
+                Ok(turn) => break turn,
+                Err(_) if self.progress.current().is_some() => {}
+                Err(_) => {
+                    return Err(StoreError::Other(
+                        "another backup is still being written".to_owned(),
+                    ));
+                }
+            }
+        };
 
         // Names have no fraction of a second, and another node may have used this one.
         let now = self.creator.now();
@@ -245,7 +265,8 @@ impl Backups {
         let time = Timestamp::from_second(self.creator.now().as_second()).unwrap_or(Timestamp::MAX);
 
         let pieces = self.creator.begin(Instant::now() + READ_TIMEOUT).await?;
-        let written = Box::pin(self.store.write(pieces, time)).await?;
+        let step = self.progress.start("writing a backup");
+        let written = Box::pin(self.store.write(pieces, time, Some(step))).await?;
         self.newest.send_replace(Some(time));
         tracing::info!(file = %written.location, "the region was backed up");
         Ok(written)

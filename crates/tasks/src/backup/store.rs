@@ -17,6 +17,7 @@ pub(super) use segments::{SEGMENTS_PER_PAGE_MAX, Segment};
 
 use super::create::Pieces;
 use super::findings::Cause;
+use super::progress::Step;
 use bytes::Bytes;
 use jiff::Timestamp;
 use kms_backup::{Damage, Head};
@@ -227,6 +228,7 @@ impl BackupStore {
         &self,
         mut pieces: Pieces,
         time: Timestamp,
+        mut step: Option<Step>,
     ) -> Result<StoredBackup, StoreError> {
         self.ensure_folder().await?;
         let name = self.name(time);
@@ -234,6 +236,9 @@ impl BackupStore {
         while let Some(piece) = pieces.recv().await {
             let piece = piece.map_err(StoreError::Other)?;
             upload.write(&piece).await?;
+            if let Some(step) = &mut step {
+                step.advance(piece.len());
+            }
         }
         let bytes = upload.finish().await?;
 

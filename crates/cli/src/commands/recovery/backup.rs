@@ -6,7 +6,7 @@ mod store;
 use std::fs::File;
 use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use kms_backup::{Checked, Damage, FRAME_BYTES_MAX, check};
@@ -27,8 +27,11 @@ use crate::{json as message, output};
 /// The time limit for the backup stream to start, and for changing whether backups are required.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time limit for a node to store a backup. The node itself responds after two minutes at most.
+/// The time limit for a node to store a backup or report progress. The node responds after two minutes at most.
 const STORE_TIMEOUT: Duration = Duration::from_secs(135);
+
+/// The time between two lines about a download.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Commands on backups.
 #[derive(Debug, Subcommand)]
@@ -135,8 +138,16 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     let connection = session.admin(TIMEOUT)?;
     let mut pieces = connection.stream_backup(2 * FRAME_BYTES_MAX).await?;
     let broken = |status| Failure::from_status(&status, "the node", "", Repeat::Reads);
+    let mut bytes = 0;
+    let mut reported_at = Instant::now();
     while let Some(piece) = pieces.next().await.map_err(broken)? {
         writer.write_all(&piece.data).map_err(cannot_write(out))?;
+
+        bytes += piece.data.len();
+        if reported_at.elapsed() >= REPORT_INTERVAL {
+            reported_at = Instant::now();
+            output::print_stderr(&format!("downloading the backup: {} MiB so far", bytes >> 20));
+        }
     }
 
     let checked = check_file(file.temporary_path())?;
@@ -147,7 +158,7 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
 /// Has a node write a backup to its configured location.
 async fn store(session: &Session) -> Result<(), Failure> {
     let connection = session.admin(STORE_TIMEOUT)?;
-    let stored = connection.call_with(Repeat::Unsafe, StoreBackupRequest {}).await;
+    let stored = connection.call_with_progress(StoreBackupRequest {}).await;
     let stored = stored.map_err(|failure| match failure.exit_code() {
         // The general advice for these is to repeat the request id, which has no effect on this call.
         ExitCode::Unavailable if !matches!(failure, Failure::Unreachable { .. }) => {
@@ -170,13 +181,14 @@ async fn require(session: &Session, required: bool, yes: bool) -> Result<(), Fai
         "New keys will be used before they are backed up, and can be lost with the region's disks.";
     confirm(question, yes || required)?;
     let connection = session.admin(TIMEOUT)?;
-    // Another attempt would wait for the store again, and end in a timeout that hides the reason.
-    let repeat = if required { Repeat::Unsafe } else { Repeat::Safe };
-    let value = message::of(
-        &connection
-            .call_with(repeat, RequireBackupRequest { required })
-            .await?,
-    );
+    let request = RequireBackupRequest { required };
+    let response = if required {
+        // A retry would wait for the store again, and end in a timeout that hides the reason.
+        connection.call_with_progress(request).await?
+    } else {
+        connection.call(request).await?
+    };
+    let value = message::of(&response);
     output::print(session.format(), &value, || output::record(&value, REQUIRED))
 }
 

@@ -56,12 +56,7 @@ pub(super) async fn add(session: &Session, node: &NodeAddress) -> Result<(), Fai
     let request = AddNodeRequest {
         node: Some(node.clone()),
     };
-    let value = message::of(
-        &session
-            .admin(LONG_TIMEOUT)?
-            .call_with(Repeat::Unsafe, request)
-            .await?,
-    );
+    let value = message::of(&session.admin(LONG_TIMEOUT)?.call_with_progress(request).await?);
     print_members(session, &value)
 }
 

@@ -18,7 +18,7 @@ use crate::confirm::{confirm, is_interactive};
 use crate::connection::Repeat;
 use crate::failure::Failure;
 
-/// The time limit of a membership change. A node gives up after 50 s, with an error that shows the progress.
+/// The time limit of a membership change. A node gives up after 50 s without progress.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the members that the most up-to-date node knows.
@@ -71,7 +71,7 @@ pub(super) async fn reconcile(
                 let id = node.node_id;
                 let admin = installation.connect(&name, &admins, CHANGE_TIMEOUT)?;
                 let request = AddNodeRequest { node: Some(node) };
-                let attempt = async || admin.call_with(Repeat::Unsafe, request.clone()).await;
+                let attempt = async || admin.call_with_progress(request.clone()).await;
                 installation
                     .retry(&format!("node {id} to join {name}"), attempt)
                     .await?;

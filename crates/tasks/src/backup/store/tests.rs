@@ -96,7 +96,10 @@ async fn write_as(backups: &BackupStore, incarnation: Incarnation, day: u8, log_
         ..Head::default()
     };
     let piece = Writer::begin([day; 16], &head).1;
-    let written = backups.write(pieces(vec![Ok(piece)]), at(day)).await.unwrap();
+    let written = backups
+        .write(pieces(vec![Ok(piece)]), at(day), None)
+        .await
+        .unwrap();
     written.location
 }
 
@@ -156,7 +159,7 @@ async fn backup_that_fails_midway_is_not_listed() {
     let folder = tempfile::tempdir().unwrap();
     let backups = backups(folder.path(), "eu");
     let broken = pieces(vec![Ok(vec![0; 1 << 20]), Err("no root key".to_owned())]);
-    let error = backups.write(broken, at(1)).await.unwrap_err();
+    let error = backups.write(broken, at(1), None).await.unwrap_err();
     assert_eq!(error.to_string(), "no root key");
     assert!(all_times(&backups).await.is_empty());
 }
