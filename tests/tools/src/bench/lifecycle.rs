@@ -12,7 +12,7 @@ use crate::bench::scale::{folder_bytes, mib, restart, wait_until_idle};
 use crate::bench::sites::{self, OWNER, PARTNER, REGIONS};
 use crate::bench::tenants::{Scale, create_keys, create_roles};
 use crate::bench::usage::written_bytes;
-use anyhow::bail;
+use anyhow::{Context, bail, ensure};
 use kms_harness::calls::status;
 use kms_harness::cluster::Endpoint;
 use kms_harness::continuous_backup::wait_until_proved;
@@ -22,8 +22,9 @@ use kms_harness::replacement::{remove_node, start_new_node};
 use kms_harness::summary::skipped;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use store::Store;
 
@@ -217,7 +218,7 @@ impl Run<'_> {
 
         let began = Instant::now();
         let mut attempts = 1;
-        while let Err(error) = tokio::task::block_in_place(|| self.cluster.kmsctl(&command)) {
+        while let Err(error) = tokio::task::block_in_place(|| self.run_kmsctl(&command)) {
             // A failover that has finished since the last attempt is refused.
             if attempts > 1 && error.to_string().contains("nothing is left to do") {
                 break;
@@ -234,6 +235,29 @@ impl Run<'_> {
         self.record_time(name, began.elapsed())?;
         let figure = Figure::plain(format!("{name}: runs of kmsctl"), f64::from(attempts), "runs");
         self.record(figure.must_be(Threshold::AtMost(1.0)))
+    }
+
+    /// Runs `kmsctl`, and prints its progress as it arrives.
+    fn run_kmsctl(&self, arguments: &[&str]) -> anyhow::Result<()> {
+        let mut kmsctl = Command::new(&self.cluster.binaries().kmsctl)
+            .arg("--config")
+            .arg(self.cluster.kmsctl_config())
+            .args(arguments)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()?;
+
+        let mut lines = Vec::new();
+        for line in BufReader::new(kmsctl.stderr.take().context("kmsctl has no standard error")?).lines() {
+            let line = line?;
+            writeln!(std::io::stdout(), "    {line}")?;
+            lines.push(line);
+        }
+
+        let status = kmsctl.wait()?;
+        ensure!(status.success(), "kmsctl failed ({status}): {}", lines.join("\n"));
+        Ok(())
     }
 
     async fn start_all(&self) -> anyhow::Result<()> {

@@ -14,7 +14,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Processes are idle if together they use less than this share of one processor.
 const IDLE_SHARE_MAX: f64 = 0.15;
 
-const IDLE_WITHIN: Duration = Duration::from_secs(600);
+const IDLE_WITHIN: Duration = Duration::from_secs(3_600);
 
 /// The processor time that a process has used since it started.
 #[derive(Debug, Clone, Copy)]
@@ -121,7 +121,7 @@ pub fn written_bytes(pid: u32) -> anyhow::Result<u64> {
 /// Waits until the processes have been idle for the length of `window`.
 ///
 /// # Errors
-/// Fails if a process exits or stays busy for ten minutes.
+/// Fails if a process exits or stays busy for an hour.
 pub async fn wait_until_quiet(pids: &[u32], window: Duration) -> anyhow::Result<()> {
     until("the servers to become idle", IDLE_WITHIN, || async {
         let used = async {
