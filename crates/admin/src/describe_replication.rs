@@ -191,15 +191,15 @@ fn phase(key: &KeyReplication, peer: &PeerReplication) -> &'static str {
 }
 
 fn describe_peer(replication: &Handle, state: &State, peer: &PeerRegion) -> v1::PeerReplication {
-    let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
+    let backlog = state.backlog(&peer.name);
     // Only the leader sends shipments, so other nodes have no delivery status.
     let shipping = replication.peer(&peer.name);
     let failure = shipping.as_ref().and_then(|status| status.last_failure.as_ref());
     v1::PeerReplication {
         region: peer.name.to_string(),
         incarnation: peer.incarnation.to_string(),
-        outbox_depth: state.outbox_of(&peer.name, None).count() as u64,
-        oldest_dirty_since: oldest.map(time),
+        outbox_depth: backlog.records,
+        oldest_dirty_since: backlog.oldest.map(time),
         last_contact_at: shipping.as_ref().and_then(|status| status.last_success).map(time),
         last_failure: failure.map(|failure| failure.reason.clone()),
     }

@@ -51,7 +51,7 @@ pub(crate) fn destination(state: &Arc<State>, call: &Call<IamOperation>) -> Opti
 /// Lists the identities that `peer` has neither acknowledged nor rejected.
 pub(crate) fn pending_identities(state: &State, peer: &RegionName) -> Vec<IdentityRevision> {
     state
-        .outbox_of(peer, None)
+        .outbox_after_keys(peer)
         .filter(|row| row.refusal.is_none())
         .filter_map(|row| match row.record {
             RecordId::Identity(id) => Some(IdentityRevision {

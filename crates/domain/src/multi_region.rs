@@ -19,5 +19,5 @@ pub use keys::describe::{KeyReplication, PeerReplication, describe};
 pub use keys::kmip_search::{KmipGap, KmipMatch, KmipReply};
 pub use keys::outgoing::shared_record;
 pub use keys::rotation::{is_protected, may_hold_more, rotation_blocked_by};
-pub use outbox::{due, next_retry};
+pub use outbox::{due, due_after_keys, is_still_due};
 pub use peer_crypto::{MaterialBinding, PossessionContext, Reseal, ResealError, SecretBinding};

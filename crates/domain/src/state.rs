@@ -4,6 +4,7 @@
 //! disturbs a reader's copy.
 
 mod adoption;
+mod backlog;
 mod backup;
 pub(crate) mod copies;
 mod council;
@@ -29,8 +30,10 @@ mod retirement;
 mod revoked_replicas;
 mod shared_grants;
 mod status;
+mod tenures;
 mod witnesses;
 
+pub use backlog::Backlog;
 pub use grant_index::GrantQuery;
 pub use indexes::Deadline;
 pub use key_hierarchy::hierarchy_events;

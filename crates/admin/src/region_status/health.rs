@@ -227,7 +227,7 @@ fn fence_cause(state: &State) -> Option<&'static str> {
 
 /// Fills in the fields whose cost grows with the state. In a healthy region, it scans almost nothing.
 fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1::NodeHealth {
-    health.keys_without_primary = Some(state.orphans().count() as u64);
+    health.keys_without_primary = Some(state.orphan_count() as u64);
     health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
     health.lost_revocations = state.outstanding_revocations(None).count() as u64;
     health.disputed_resources = Some(state.disputed_records(None).count() as u64);
@@ -238,20 +238,16 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
     // The outbox's timestamps are in log time, which may be held.
     let log_now = now.min(state.log_time().plus_ms(LOG_TIME_LAG_MS_MAX));
     for (report, peer) in health.peers.iter_mut().zip(state.peers()) {
-        let oldest = state.outbox_of(&peer.name, None).map(|row| row.since).min();
+        let oldest = state.backlog(&peer.name).oldest;
         report.lag_ms = report
             .lag_ms
             .max(Some(oldest.map_or(0, |since| log_now.since_ms(since))));
 
         if report.problem.is_some() && !report.lost {
-            let copies = state
-                .replicable_keys(None)
-                .filter_map(|key| key.multi_region.as_ref());
-            let keys = copies.filter(|copy| copy.epoch.region == peer.name);
             let accounts = state
                 .accounts()
                 .filter(|account| account.home == peer.name && account.status != AccountStatus::Deleted);
-            report.primary_keys = Some(keys.count() as u64);
+            report.primary_keys = Some(state.primary_count_of(&peer.name) as u64);
             report.home_accounts = Some(accounts.count() as u64);
         }
     }

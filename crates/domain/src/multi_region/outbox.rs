@@ -2,7 +2,7 @@
 
 use super::grants::queue::waits_for_key;
 use crate::model::identity::IdentityId;
-use crate::model::multi_region::RecordId;
+use crate::model::multi_region::{RecordId, Tombstone};
 use crate::model::protocol_text::StoredReason;
 use crate::model::rows::{OutboxRow, Refusal, Row, RowKey};
 use crate::vocabulary::{RegionName, Timestamp};
@@ -72,17 +72,47 @@ pub fn due<'a>(
     peer: &'a RegionName,
     now: Timestamp,
 ) -> impl Iterator<Item = RecordId> + use<'a> {
-    let dirty = state
-        .outbox_of(peer, None)
-        .take_while(|row| !matches!(row.record, RecordId::RemainingGrants(..)))
-        .filter(move |row| row.refusal.as_ref().is_none_or(|r| r.retry_after <= now))
-        .filter(move |row| !waits_for_other_record(state, row))
-        .map(|row| row.record);
     let ended = state
         .unreported_tombstones()
-        .filter(move |t| t.report_to.as_ref() == Some(peer) && state.key(&t.key).is_none())
+        .filter(move |t| must_report(state, t, peer))
         .map(|t| RecordId::Key(t.key));
-    dirty.chain(ended)
+    due_among(state, state.outbox_of(peer, None), now).chain(ended)
+}
+
+/// The identities and grants among the [`due`] records.
+pub fn due_after_keys<'a>(
+    state: &'a State,
+    peer: &'a RegionName,
+    now: Timestamp,
+) -> impl Iterator<Item = RecordId> + use<'a> {
+    due_among(state, state.outbox_after_keys(peer), now)
+}
+
+/// Whether a record that was [`due`] still is, or will be after its back-off.
+pub fn is_still_due(state: &State, peer: &RegionName, record: &RecordId) -> bool {
+    let tombstone = match record {
+        RecordId::Key(name) => state.tombstone(name),
+        _ => None,
+    };
+    let row = state.outbox_row(peer, record);
+
+    row.is_some_and(|row| !waits_for_other_record(state, row))
+        || tombstone.is_some_and(|tombstone| must_report(state, tombstone, peer))
+}
+
+fn due_among<'a>(
+    state: &'a State,
+    rows: impl Iterator<Item = &'a Arc<OutboxRow>>,
+    now: Timestamp,
+) -> impl Iterator<Item = RecordId> {
+    rows.take_while(|row| !matches!(row.record, RecordId::RemainingGrants(..)))
+        .filter(move |row| row.refusal.as_ref().is_none_or(|r| r.retry_after <= now))
+        .filter(move |row| !waits_for_other_record(state, row))
+        .map(|row| row.record)
+}
+
+fn must_report(state: &State, tombstone: &Tombstone, peer: &RegionName) -> bool {
+    tombstone.report_to.as_ref() == Some(peer) && state.key(&tombstone.key).is_none()
 }
 
 /// Whether the peer must acknowledge another record first.
@@ -98,14 +128,4 @@ fn waits_for_account(state: &State, peer: &RegionName, record: &RecordId) -> boo
         let account = IdentityId::Account(row.principal.account());
         state.outbox_row(peer, &account.into()).is_some()
     })
-}
-
-/// The earliest log time at which a record that `peer` refused is due to be shipped again. A caller that
-/// waits for it must ensure that a pulse advances log time.
-pub fn next_retry(state: &State, peer: &RegionName) -> Option<Timestamp> {
-    state
-        .outbox_of(peer, None)
-        .filter_map(|row| row.refusal.as_ref())
-        .map(|refusal| refusal.retry_after)
-        .min()
 }

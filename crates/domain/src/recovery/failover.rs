@@ -44,7 +44,7 @@ impl State {
         let mut due = self
             .home_successor()
             .into_iter()
-            .flat_map(|successor| self.outbox_of(successor, None));
+            .flat_map(|successor| self.outbox_after_keys(successor));
         let is_awaited = |entry: &Arc<OutboxRow>| {
             let RecordId::Identity(id) = entry.record else {
                 return false;
@@ -59,24 +59,6 @@ impl State {
             })
         };
         !self.seeks_primary_roles() && !due.any(is_awaited)
-    }
-
-    /// The orphans in this region, in order of key name.
-    pub fn orphans(&self) -> impl Iterator<Item = &Arc<Key>> {
-        let held = self.losses().flat_map(|loss| {
-            let ended = first_counter(loss.resolutions.last().copied().unwrap_or(0));
-            let first = (loss.region.clone(), 0, KeyName::FIRST);
-            let last = (loss.region.clone(), ended, KeyName::FIRST);
-            self.derived.keys_by_holder.range(first..last)
-        });
-        let held = held.map(|(_, _, name)| name);
-        let names: BTreeSet<&KeyName> = held.chain(&self.derived.unconfirmed).collect();
-        let keys = names.into_iter().filter_map(|name| self.key(name));
-        keys.filter(|key| {
-            key.multi_region
-                .as_deref()
-                .is_some_and(|copy| self.is_orphan(copy))
-        })
     }
 
     /// The orphans for which this region must start or advance a claim.
@@ -98,7 +80,7 @@ impl State {
                 && (self.is_orphan(copy) || last_holders(copy).any(|region| lost.contains(region)))
         };
         // A restored copy of a deleted key needs no primary.
-        self.replicable_keys(after)
+        self.orphans_after_loss_of(lost, after)
             .filter(move |key| !key.was_destroyed() && key.multi_region.as_deref().is_some_and(&would_be))
             .map(|key| (key.name, is_eligible(self, key)))
     }

@@ -18,6 +18,9 @@ use std::sync::Arc;
 /// keep its receiver fenced forever.
 const REFUSALS_AWAITED_MAX: u32 = 3;
 
+/// Every heartbeat counts the pending records, and a failover queues all keys, so counting stops at this number.
+const COUNTED_RECORDS_MAX: usize = 10_000;
+
 /// Why a region is still fenced. Displays as a message for operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceReason {
@@ -156,24 +159,28 @@ impl State {
     /// Counts the records still to be sent to `peer`, excluding those that it has repeatedly refused. A
     /// fenced or starting peer waits until heartbeats report zero. Its protected keys always count, because its backup may
     /// lack them. So do the revocations of their grants, even if it cannot receive them at its feature level.
+    /// A count of 10,000 or more is only a lower bound.
     pub fn pending_record_count(&self, peer: &RegionName) -> usize {
         let is_pending = |row: &&Arc<OutboxRow>| {
             let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
             let is_its_key = || matches!(&row.record, RecordId::Key(name) if self.key(name).is_some_and(|key| key.owner() == Some(peer) && self.has_role(key)));
             (refused < REFUSALS_AWAITED_MAX || is_its_key()) && !waits_for_other_record(self, row)
         };
-        let unclaimed = self.orphans().filter(|key| {
-            key.owner() == Some(peer)
-                && would_take_role(self, key)
-                && self.outbox_row(peer, &key.name.into()).is_none()
-        });
+        let unclaimed = self
+            .orphans_owned_by(peer)
+            .filter(|key| would_take_role(self, key) && self.outbox_row(peer, &key.name.into()).is_none())
+            .take(COUNTED_RECORDS_MAX);
         let unrequested = if can_hold(self, peer) {
             self.keys_missing_at(peer)
         } else {
             0
         };
         let withheld = usize::from(self.withholds_revocations_from(peer));
-        let queued = self.outbox_of(peer, None).filter(is_pending).count();
+        let queued = self
+            .outbox_of(peer, None)
+            .filter(is_pending)
+            .take(COUNTED_RECORDS_MAX)
+            .count();
 
         let pending = queued + unclaimed.count() + unrequested + withheld;
         if !self.region().is_some_and(|own| own.fenced) || !self.has_reformed_council() {

@@ -1,5 +1,6 @@
 //! Indexes that are derived from the rows and updated on every write.
 
+use super::backlog::BacklogIndex;
 use super::disputes::disputed_record;
 use super::grant_index::{GrantIndex, hash_principal, hash_terms};
 use super::key_lists::KeyLists;
@@ -9,6 +10,7 @@ use super::outage::{CopiesIndex, has_regional_policy};
 use super::peer_aliases::AliasChecksums;
 use super::protection::ProtectionIndex;
 use super::revoked_replicas::RevokedReplicas;
+use super::tenures::TenureIndex;
 use crate::limits::HANDOVER_WAIT_MS;
 use crate::model::grant::{Grant, GrantPrincipal};
 use crate::model::iam::IamResource;
@@ -35,8 +37,8 @@ pub(crate) struct Indexes {
     pub(crate) keys_per_policy: OrdMap<PolicyText, u64>,
     pub(crate) keys_per_account: OrdMap<AccountId, u64>,
     pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
-    /// Multi-Region keys by the region and counter of their epoch, and of the epoch offered in a handover.
-    pub(crate) keys_by_holder: OrdSet<(RegionName, u64, KeyName)>,
+    pub(crate) tenures: TenureIndex,
+    pub(crate) backlogs: BacklogIndex,
     /// Keys and IAM resources with open disputes.
     pub(crate) disputed: OrdSet<RecordId>,
     /// Copies that came from a backup and are not yet confirmed.
@@ -146,6 +148,7 @@ impl Indexes {
             Row::Tombstone(row) if row.report_to.is_some() => {
                 self.unreported_tombstones.insert(row.key);
             }
+            Row::Outbox(row) => self.backlogs.insert(row),
             Row::Answer(answer) => self.add_answer(answer),
             Row::Account(row) if row.status != AccountStatus::Deleted => self.live_accounts += 1,
             Row::AccessKey(row) => self.add_access_key(row),
@@ -183,6 +186,7 @@ impl Indexes {
             Row::ImportParameters(row) => drop(self.deadlines.remove(&token_expiry_of(row))),
             Row::Alias(row) => self.remove_alias(row),
             Row::Tombstone(row) => drop(self.unreported_tombstones.remove(&row.key)),
+            Row::Outbox(row) => self.backlogs.remove(row),
             Row::Answer(answer) => self.remove_answer(answer),
             Row::Account(row) if row.status != AccountStatus::Deleted => {
                 self.live_accounts = self.live_accounts.saturating_sub(1);
@@ -203,7 +207,7 @@ impl Indexes {
         if !key.policy.is_empty() {
             *self.keys_per_policy.entry(key.policy.clone()).or_insert(0) += 1;
         }
-        self.keys_by_holder.extend(holders_of(key));
+        self.tenures.insert(key);
         self.keys_by_store.extend(store_entry(key));
 
         self.key_lists.insert(key);
@@ -229,9 +233,7 @@ impl Indexes {
         if !key.policy.is_empty() {
             decrement(&mut self.keys_per_policy, &key.policy);
         }
-        for holder in holders_of(key) {
-            self.keys_by_holder.remove(&holder);
-        }
+        self.tenures.remove(key);
 
         for deadline in deadlines_of(key) {
             self.deadlines.remove(&deadline);
@@ -435,14 +437,6 @@ fn expiry_of(row: &Material) -> Option<(Timestamp, Deadline)> {
 
 fn token_expiry_of(row: &ImportParameters) -> (Timestamp, Deadline) {
     (row.expires, Deadline::ImportParametersExpiry(row.key, row.id))
-}
-
-fn holders_of(key: &Key) -> impl Iterator<Item = (RegionName, u64, KeyName)> + '_ {
-    let epochs = key.multi_region.iter().flat_map(|copy| {
-        let next = copy.handover.as_ref().map(|handover| &handover.epoch);
-        std::iter::once(&copy.epoch).chain(next)
-    });
-    epochs.map(|epoch| (epoch.region.clone(), epoch.counter, key.name))
 }
 
 fn deadlines_of(key: &Key) -> Vec<(Timestamp, Deadline)> {

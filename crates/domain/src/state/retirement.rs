@@ -135,11 +135,9 @@ impl State {
     }
 
     /// Whether `region` is the home of an account or the primary of a key here, and no failover is changing
-    /// that. Scans all keys.
+    /// that.
     pub fn relies_on(&self, region: &RegionName) -> bool {
-        let mut copies = self.keys().filter_map(|key| key.multi_region.as_deref());
-        self.accounts_managed_by(region) > 0
-            || copies.any(|copy| copy.epoch.region == *region && !self.is_orphan(copy))
+        self.accounts_managed_by(region) > 0 || self.follows_primary_in(region)
     }
 
     /// The keys that failed over from `region` and were not given back, although it still has a copy.

@@ -143,7 +143,7 @@ impl State {
         let mut candidates = BTreeSet::new();
         for partner in self.without_own(partners) {
             if self.shares_grants_with(partner) {
-                let queued = self.outbox_of(partner, None);
+                let queued = self.outbox_after_keys(partner);
                 candidates.extend(queued.filter_map(|row| row.record.key_of_grants()));
             } else {
                 candidates.extend(self.derived.grants_per_key.keys().copied());

@@ -11,7 +11,7 @@ use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, Receipt, ReplicaCreation, ReplicaPhase, Shipment, ShipmentBody,
 };
 use crate::model::rows::PeerRegion;
-use crate::multi_region::{due, is_protected, next_retry, rotation_blocked_by, shared_record};
+use crate::multi_region::{due, is_protected, rotation_blocked_by, shared_record};
 use crate::vocabulary::tags::Tags;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Command, KeyState, KmsError, Reply};
@@ -210,7 +210,9 @@ fn refused_record_is_retried_with_exponential_backoff() {
         };
         home.apply_receipt(receipt);
         assert!(!home.is_due());
-        let retry = next_retry(&home.region.state, &region(FRANKFURT)).expect("a retry");
+        let backlog = home.region.state.backlog(&region(FRANKFURT));
+        assert_eq!(backlog.refused, 1);
+        let retry = backlog.next_retry.expect("a retry");
         waits.push(retry.since_ms(home.region.state.log_time()));
         home.region.now = retry;
         home.region.pulse();

@@ -22,6 +22,9 @@ impl AccountId {
     /// The account id that sorts first, for use as a range bound.
     pub const FIRST: Self = Self(*b"000000000000");
 
+    /// The id that sorts last, for use as a range bound.
+    pub(crate) const LAST: Self = Self(*b"999999999999");
+
     /// The 12 ASCII digits.
     pub const fn digits(&self) -> &[u8; 12] {
         &self.0
@@ -83,6 +86,12 @@ const UUID_CHARS: usize = 36;
 const UUID_GROUPS: [Range<usize>; 5] = [0..8, 9..13, 14..18, 19..23, 24..UUID_CHARS];
 
 impl KeyId {
+    /// The id that sorts last, for use as a range bound.
+    pub(crate) const LAST: Self = Self {
+        kind: KeyIdKind::MultiRegion,
+        bytes: [0xff; 16],
+    };
+
     /// An ordinary key's id from the 16 bytes of a UUID.
     pub const fn uuid(bytes: [u8; 16]) -> Self {
         Self {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use kms_domain::State;
 use kms_domain::model::multi_region::RecordId;
-use kms_domain::multi_region::due;
+use kms_domain::multi_region::{due, is_still_due};
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use tokio::time::Instant;
 
@@ -21,10 +21,10 @@ pub(super) struct LagSample {
 impl LagSample {
     /// Returns an instant since which some record has been pending.
     pub(super) fn update(&mut self, state: &State, peer: &RegionName) -> Option<Instant> {
-        let pending = || due(state, peer, Timestamp(u64::MAX));
-        self.records = pending().filter(|record| self.records.contains(record)).collect();
+        self.records.retain(|record| is_still_due(state, peer, record));
         if self.records.is_empty() {
-            self.records = pending().take(SAMPLE_RECORDS_MAX).collect();
+            let pending = due(state, peer, Timestamp(u64::MAX));
+            self.records = pending.take(SAMPLE_RECORDS_MAX).collect();
             self.taken_at = (!self.records.is_empty()).then(Instant::now);
         }
         self.taken_at

@@ -7,7 +7,6 @@ use std::time::Duration;
 use kms_domain::State;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::multi_region::next_retry;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use tokio::sync::Notify;
 use tokio::task::{Id, JoinError, JoinSet};
@@ -236,7 +235,7 @@ impl PeerTask {
         });
     }
 
-    /// Updates the outbox statistics. This scans the outbox, so it runs at most once per poll interval.
+    /// Updates the outbox statistics. This examines thousands of records, so it runs at most once per poll interval.
     fn count(&mut self, state: &State) {
         let now = Instant::now();
         let interval = self.shared.limits.poll_interval;
@@ -245,25 +244,20 @@ impl PeerTask {
         }
         self.counted_at = Some(now);
 
-        let mut rows = 0_u64;
-        let mut oldest = None::<Timestamp>;
-        for row in state.outbox_of(&self.region, None) {
-            rows += 1;
-            oldest = Some(oldest.map_or(row.since, |oldest| oldest.min(row.since)));
-        }
-        self.entry.status.outbox_rows = rows;
-        self.entry.status.oldest_dirty = oldest;
+        let backlog = state.backlog(&self.region);
+        self.entry.status.outbox_rows = backlog.records;
+        self.entry.status.oldest_dirty = backlog.oldest;
         self.entry.status.pending_since = self.lag.update(state, &self.region);
 
         let clock = (self.shared.clock)();
         self.schedule.is_log_time_stopped = clock.0.abs_diff(state.log_time().0) > LOG_TIME_OFFSET_MS_MAX;
-        let retry = next_retry(state, &self.region);
+        let retry = backlog.next_retry;
         self.entry.wants_pulse = retry.is_some_and(|at| state.log_time() < at && at <= clock);
 
         let failures = self.schedule.failures().take(RECORD_FAILURES_MAX);
         let failures = failures.map(|(key, failure)| (*key, failure.clone()));
         self.entry.record_failures = Arc::new(failures.collect());
-        PeerMetrics::of(&self.region).outbox_rows(rows);
+        PeerMetrics::of(&self.region).outbox_rows(backlog.records);
     }
 
     fn publish_status(&mut self) {

@@ -19,6 +19,13 @@ const QUEUE_KEYS_MAX: usize = 65_536;
 /// Maximum live grants among them. A revocation must not wait while all the grants of a key are copied.
 const QUEUE_GRANTS_MAX: usize = 512;
 
+/// Maximum identities and grants that are added to a full queue. They may be revocations, which must not wait until
+/// every key has been shipped after a failover.
+const QUEUE_OTHERS_MAX: usize = 4_096;
+
+/// The next scan waits a millisecond for each such number of records that the last one did not find due.
+const SKIPPED_RECORDS_PER_MS: u64 = 1_000;
+
 /// Maximum concurrent shipments of one key. With only one, a change would wait for the previous receipt, and
 /// its caller for two round trips. With more, one busy key could occupy every request.
 const FLIGHTS_PER_KEY_MAX: usize = 2;
@@ -55,6 +62,10 @@ pub(crate) struct Schedule {
     in_flight: BTreeMap<RecordId, Flights>,
     pauses: BTreeMap<RecordId, Pause>,
     back_off: (Duration, Duration),
+    /// The end of the pause after a scan of a large outbox.
+    next_scan: Option<Instant>,
+    /// Whether a scan waits for that pause. Otherwise its end is no reason to scan again.
+    is_scan_postponed: bool,
     /// Whether log time stands still, so that the back-off after a refusal would never end. The back-off in
     /// `pauses` then applies alone.
     pub(crate) is_log_time_stopped: bool,
@@ -83,6 +94,8 @@ impl Schedule {
             in_flight: BTreeMap::new(),
             pauses: BTreeMap::new(),
             back_off,
+            next_scan: None,
+            is_scan_postponed: false,
             is_log_time_stopped: false,
         }
     }
@@ -96,9 +109,11 @@ impl Schedule {
         now: Instant,
         keys_max: usize,
     ) -> Vec<RecordId> {
-        if self.queue.is_empty() {
+        self.is_scan_postponed = self.queue.is_empty() && self.next_scan.is_some_and(|at| at > now);
+        if self.queue.is_empty() && !self.is_scan_postponed {
             self.refill(state, peer, now);
         }
+
         let mut taken = Vec::new();
         while taken.len() < keys_max
             && let Some(key) = self.queue.pop_front()
@@ -135,9 +150,17 @@ impl Schedule {
         } else {
             state.log_time()
         };
-        let due: Vec<RecordId> = multi_region::due(state, peer, until)
+        let mut due: Vec<RecordId> = multi_region::due(state, peer, until)
             .take(QUEUE_KEYS_MAX)
             .collect();
+        if due.len() == QUEUE_KEYS_MAX {
+            due.extend(multi_region::due_after_keys(state, peer, until).take(QUEUE_OTHERS_MAX));
+        }
+
+        let skipped = state.backlog(peer).records.saturating_sub(due.len() as u64);
+        let pause = Duration::from_millis(skipped / SKIPPED_RECORDS_PER_MS);
+        self.next_scan = (!pause.is_zero()).then_some(now + pause);
+
         if !self.pauses.is_empty() {
             let still_due: BTreeSet<&RecordId> = due.iter().collect();
             self.pauses.retain(|key, _| still_due.contains(key));
@@ -219,8 +242,15 @@ impl Schedule {
         })
     }
 
-    /// Returns when the next back-off ends.
+    /// Returns when a postponed scan or the next back-off is due, if no record is queued. Only a scan resumes a record.
     pub(crate) fn next_resumption(&self, now: Instant) -> Option<Instant> {
+        if !self.queue.is_empty() {
+            return None;
+        }
+        if let Some(next_scan) = self.next_scan.filter(|at| self.is_scan_postponed && *at > now) {
+            return Some(next_scan);
+        }
+
         let waits = self.pauses.values().map(|pause| pause.until);
         waits.filter(|until| *until > now).min()
     }

@@ -19,6 +19,12 @@ impl KeyName {
         account: AccountId::FIRST,
         key_id: KeyId::uuid([0; 16]),
     };
+
+    /// The name that sorts last, for use as a range bound.
+    pub(crate) const LAST: Self = Self {
+        account: AccountId::LAST,
+        key_id: KeyId::LAST,
+    };
 }
 
 /// Formats the name as `ACCOUNT/KEY-ID`, the form that operators use.

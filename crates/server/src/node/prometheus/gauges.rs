@@ -86,7 +86,7 @@ fn read_rows(state: &State) {
         gauge!("kms_identity_rows_used_ratio", "kind" => kind)
             .set(number(rows as u64) / number(rows_max as u64));
     }
-    gauge!("kms_keys_without_primary").set(number(state.orphans().count() as u64));
+    gauge!("kms_keys_without_primary").set(number(state.orphan_count() as u64));
     gauge!("kms_lost_revocations").set(number(state.outstanding_revocations(None).count() as u64));
     gauge!("kms_disputed_resources").set(number(state.disputed_records(None).count() as u64));
     gauge!("kms_undone_changes").set(number(state.rolled_back_changes().count() as u64));

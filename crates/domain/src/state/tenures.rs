@@ -1,0 +1,130 @@
+//! Groups the keys that have copies by their primary's epoch, so that finding and counting orphans needs no scan.
+
+use super::State;
+use crate::model::key::{Key, KeyName};
+use crate::vocabulary::{Epoch, RegionName};
+use imbl::{OrdMap, OrdSet};
+use itertools::Itertools;
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// A key's owner, and the properties that decide whether its copy is an orphan. Few combinations occur.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Tenure {
+    epoch: Epoch,
+    /// The epoch that a handover offers.
+    offered: Option<Epoch>,
+    is_unconfirmed: bool,
+    owner: Option<RegionName>,
+}
+
+impl Tenure {
+    fn of(key: &Key) -> Option<Self> {
+        let copy = key.multi_region.as_deref()?;
+        Some(Self {
+            epoch: copy.epoch.clone(),
+            offered: copy.handover.as_ref().map(|handover| handover.epoch.clone()),
+            is_unconfirmed: copy.unconfirmed,
+            owner: key.owner().cloned(),
+        })
+    }
+
+    fn epochs(&self) -> impl Iterator<Item = &Epoch> {
+        std::iter::once(&self.epoch).chain(&self.offered)
+    }
+
+    /// Agrees with [`State::is_orphan`].
+    fn is_orphaned(&self, state: &State) -> bool {
+        self.is_unconfirmed || self.epochs().any(|epoch| state.ended_by(epoch).is_some())
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TenureIndex(OrdMap<Tenure, OrdSet<KeyName>>);
+
+impl TenureIndex {
+    pub(super) fn insert(&mut self, key: &Key) {
+        if let Some(tenure) = Tenure::of(key) {
+            self.0.entry(tenure).or_default().insert(key.name);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) {
+        let Some(tenure) = Tenure::of(key) else {
+            return;
+        };
+
+        let names = self.0.entry(tenure.clone()).or_default();
+        names.remove(&key.name);
+        if names.is_empty() {
+            self.0.remove(&tenure);
+        }
+    }
+}
+
+impl State {
+    /// The orphans in this region, in order of key name.
+    pub fn orphans(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.keys_of_tenures(None, move |tenure| tenure.is_orphaned(self))
+    }
+
+    /// The number of [`State::orphans`].
+    pub fn orphan_count(&self) -> usize {
+        self.count_of_tenures(|tenure| tenure.is_orphaned(self))
+    }
+
+    /// The number of copies here whose recorded primary is in `region`.
+    pub fn primary_count_of(&self, region: &RegionName) -> usize {
+        self.count_of_tenures(|tenure| tenure.epoch.region == *region)
+    }
+
+    /// The orphans among the protected keys of `owner`.
+    pub(crate) fn orphans_owned_by<'a>(
+        &'a self,
+        owner: &'a RegionName,
+    ) -> impl Iterator<Item = &'a Arc<Key>> {
+        self.keys_of_tenures(None, move |tenure| {
+            tenure.owner.as_ref() == Some(owner) && tenure.is_orphaned(self)
+        })
+    }
+
+    /// The orphans and the copies that the loss of the regions in `lost` would orphan, by name from `after` (exclusive).
+    pub(crate) fn orphans_after_loss_of<'a>(
+        &'a self,
+        lost: &'a [RegionName],
+        after: Option<KeyName>,
+    ) -> impl Iterator<Item = &'a Arc<Key>> {
+        self.keys_of_tenures(after, move |tenure| {
+            tenure.is_orphaned(self) || tenure.epochs().any(|epoch| lost.contains(&epoch.region))
+        })
+    }
+
+    /// Whether `region` is the primary of a copy here that is not an orphan.
+    pub(super) fn follows_primary_in(&self, region: &RegionName) -> bool {
+        self.count_of_tenures(|tenure| tenure.epoch.region == *region && !tenure.is_orphaned(self)) > 0
+    }
+
+    fn keys_of_tenures(
+        &self,
+        after: Option<KeyName>,
+        is_wanted: impl Fn(&Tenure) -> bool,
+    ) -> impl Iterator<Item = &Arc<Key>> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut lists = Vec::new();
+        for (tenure, names) in &self.derived.tenures.0 {
+            if is_wanted(tenure) {
+                lists.push(names.range((start, Bound::Unbounded)).copied());
+            }
+        }
+
+        lists.into_iter().kmerge().filter_map(move |name| self.key(&name))
+    }
+
+    fn count_of_tenures(&self, is_wanted: impl Fn(&Tenure) -> bool) -> usize {
+        let tenures = self.derived.tenures.0.iter();
+        tenures
+            .filter(|(tenure, _)| is_wanted(tenure))
+            .map(|(_, names)| names.len())
+            .sum()
+    }
+}
