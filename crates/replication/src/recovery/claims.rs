@@ -2,7 +2,7 @@
 //! resumes changes that the loss was blocking, and takes over its identities. It also records the region's
 //! return.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often all keys and identities are scanned while a lost region has not returned.
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The least time between two scans for each key that they examine, so that a large region spends only a small part of
+/// its time on them.
+const SCAN_PAUSE_PER_KEY: Duration = Duration::from_micros(50);
+
+/// How long the task proposes keys before it attends to identities and returning regions again.
+const SETTLING_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// How long a region waits for the regions before it, once their claims have stopped changing its orphans.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -41,26 +48,30 @@ struct WaitingOrphans {
 }
 
 impl WaitingOrphans {
-    fn list(state: &State) -> Self {
-        let orphans = state.orphans_to_claim();
+    async fn list(state: &Arc<State>) -> Self {
+        let orphans = scan(state, |state| {
+            let orphans = state.orphans_to_claim();
+            orphans.map(|key| (key.name, state.claim_status(key))).collect()
+        });
         Self {
             generation: state.generation(),
-            orphans: orphans.map(|key| (key.name, state.claim_status(key))).collect(),
+            orphans: orphans.await,
             listed_at: Instant::now(),
         }
     }
 
     /// Lists the orphans again after each [`STALL_TIMEOUT`], and returns true if none has changed in that time.
-    fn detect_stall(&mut self, state: &State) -> bool {
+    async fn detect_stall(&mut self, state: &Arc<State>) -> bool {
         if self.listed_at.elapsed() < STALL_TIMEOUT {
             return false;
         }
-        let earlier = std::mem::replace(self, Self::list(state));
+        let listed = Self::list(state).await;
+        let earlier = std::mem::replace(self, listed);
         self.generation == earlier.generation && self.orphans == earlier.orphans
     }
 }
 
-/// The last completed scan of the keys or the identities.
+/// The last completed scan of the orphans, the keys or the identities.
 #[derive(Clone, Copy)]
 struct Scan {
     /// The number of the resolution that the scan was made for.
@@ -85,6 +96,9 @@ impl Scan {
 #[derive(Default)]
 struct Failover {
     waiting: Option<WaitingOrphans>,
+    /// The keys that the last scans found, and that have not been proposed yet.
+    unsettled: VecDeque<KeyName>,
+    orphan_scan: Option<Scan>,
     key_scan: Option<Scan>,
     identity_scan: Option<Scan>,
     /// Since when this task has seen no lost region.
@@ -109,36 +123,77 @@ impl Failover {
     }
 
     /// Returns the orphans to claim now: none while this region waits for the regions before it.
-    fn select_orphans(&mut self, shared: &Shared, state: &State) -> BTreeSet<KeyName> {
+    async fn select_orphans(&mut self, shared: &Shared, state: &Arc<State>) -> Vec<KeyName> {
+        let orphan_count = state.orphan_count();
+        if orphan_count == 0 {
+            self.waiting = None;
+            return Vec::new();
+        }
+
+        let generation = state.generation();
+        let is_scan_due = self
+            .orphan_scan
+            .is_none_or(|scan| scan.is_outdated(generation, scan_pause(orphan_count)));
+        if !is_scan_due {
+            return Vec::new();
+        }
+
         if !is_next(shared, state) {
-            let waiting = self.waiting.get_or_insert_with(|| WaitingOrphans::list(state));
-            let has_stalled = waiting.detect_stall(state);
-            if !has_stalled {
-                return BTreeSet::new();
+            let Some(waiting) = &mut self.waiting else {
+                self.waiting = Some(WaitingOrphans::list(state).await);
+                return Vec::new();
+            };
+            if !waiting.detect_stall(state).await {
+                return Vec::new();
             }
         }
 
         self.waiting = None;
-        state.orphans_to_claim().map(|key| key.name).collect()
+        let orphans = scan(state, |state| {
+            state.orphans_to_claim().map(|key| key.name).collect()
+        })
+        .await;
+        self.orphan_scan = Some(Scan::finished_now(generation));
+        orphans
     }
 
-    /// Claims orphans. After each new resolution, and periodically, also resumes the changes that a loss has
-    /// blocked and relays handovers.
-    async fn settle_keys(&mut self, shared: &Shared, state: &State, interval: Duration) {
-        let mut keys = self.select_orphans(shared, state);
-
+    /// Returns the keys whose changes a loss has blocked, and the handovers to relay, after each new resolution and
+    /// periodically.
+    async fn select_blocked_keys(&mut self, state: &Arc<State>, interval: Duration) -> Vec<KeyName> {
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+        let interval = interval.max(scan_pause(state.key_count()));
         let is_scan_due = self
             .key_scan
             .is_none_or(|scan| scan.is_outdated(newest, interval));
-        if is_scan_due {
-            keys.extend(state.keys_blocked_by_loss().map(|key| key.name));
-            keys.extend(state.handovers_to_relay());
+        if !is_scan_due {
+            return Vec::new();
         }
 
-        let succeeded = settle(shared, keys.into_iter().collect()).await;
-        if succeeded && is_scan_due {
-            self.key_scan = Some(Scan::finished_now(newest));
+        let keys = scan(state, |state| {
+            let blocked = state.keys_blocked_by_loss().map(|key| key.name);
+            blocked.chain(state.handovers_to_relay()).collect()
+        })
+        .await;
+        self.key_scan = Some(Scan::finished_now(newest));
+        keys
+    }
+
+    /// Proposes `SettleLoss` for the selected keys in batches, for up to [`SETTLING_TIME_MAX`]. The next poll continues.
+    async fn settle_keys(&mut self, shared: &Shared, state: &Arc<State>, interval: Duration) {
+        if self.unsettled.is_empty() {
+            let mut keys = BTreeSet::from_iter(self.select_orphans(shared, state).await);
+            keys.extend(self.select_blocked_keys(state, interval).await);
+            self.unsettled = keys.into_iter().collect();
+        }
+
+        let began = Instant::now();
+        while !self.unsettled.is_empty() && began.elapsed() < SETTLING_TIME_MAX {
+            let length = self.unsettled.len().min(KEYS_PER_SETTLEMENT_MAX);
+            let keys = self.unsettled.range(..length).copied().collect();
+            if !propose_all(shared, vec![Command::SettleLoss(SettleLoss { keys })]).await {
+                return;
+            }
+            self.unsettled.drain(..length);
         }
     }
 
@@ -176,7 +231,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
             lift_fence(&shared, &state).await;
         }
         if state.generation() == 0 || !leads {
-            failover.waiting = None;
+            failover = Failover::default();
             continue;
         }
 
@@ -226,14 +281,15 @@ async fn take_homes(shared: &Shared, state: &State) -> bool {
     propose_all(shared, commands.collect()).await
 }
 
-/// Proposes `SettleLoss` for `keys`, in batches. Returns whether all commands succeeded.
-async fn settle(shared: &Shared, keys: Vec<KeyName>) -> bool {
-    let command = |keys: &[KeyName]| Command::SettleLoss(SettleLoss { keys: keys.to_vec() });
-    propose_all(
-        shared,
-        keys.chunks(KEYS_PER_SETTLEMENT_MAX).map(command).collect(),
-    )
-    .await
+/// Runs a scan of the keys on a blocking thread. If that fails, the result is empty, and a later scan makes up for it.
+async fn scan<T: Send + 'static>(state: &Arc<State>, work: fn(&State) -> Vec<T>) -> Vec<T> {
+    let state = Arc::clone(state);
+    let scanned = tokio::task::spawn_blocking(move || work(&state)).await;
+    scanned.unwrap_or_default()
+}
+
+fn scan_pause(keys: usize) -> Duration {
+    SCAN_PAUSE_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX))
 }
 
 /// Proposes the commands in order, and stops at the first failure. Returns whether all succeeded.
