@@ -21,6 +21,7 @@ mod output_file;
 mod pages;
 mod parse;
 mod payload;
+mod progress;
 mod session;
 
 use std::process;

@@ -46,6 +46,6 @@ pub use limits::{Limits, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, RESPONSE_BYTE
 pub use local_region::{LocalRegion, Outcome, RegionFuture};
 pub use receiver::{Receiver, ReceiverOptions, receiver};
 pub use recovery::inventory::SiteInventory;
-pub use recovery::preview::FailoverPreview;
+pub use recovery::preview::{FailoverPreview, OrphanCounts};
 pub use reseal::{incarnation_of_peer, incarnation_of_region};
 pub use witness::Witness;

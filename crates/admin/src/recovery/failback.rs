@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use kms_domain::feature_level::MANAGEMENT_LEVEL;
 use kms_domain::model::command::UpdatePrimaryRegion;
 use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::multi_region::RecordId;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
@@ -16,15 +17,28 @@ use kms_raft::View;
 use kms_service::change::AuthorizedChange;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// The most moves that one call starts.
 const KEYS_PER_CALL: usize = 500;
 
 /// The most proposals in flight at once.
-const CONCURRENT_MOVES_MAX: usize = 16;
+const CONCURRENT_MOVES_MAX: usize = 64;
 
 /// How long a call waits for the outcome of its moves.
 const MOVES_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long the first call waits for the region to catch up, unless that makes progress.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long it waits at least, before it lets its caller report the progress.
+const CATCH_UP_WAIT_MIN: Duration = Duration::from_secs(2);
+
+/// The change in a backlog that counts as progress. Ordinary traffic causes smaller ones.
+const PROGRESS_RECORDS_MIN: u64 = 500;
+
+/// How often a waiting call checks the backlog.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl AdminCall {
     /// Moves one page of keys, and reports how many moved, are unfinished or were refused.
@@ -33,7 +47,7 @@ impl AdminCall {
         request: v1::GiveBackKeysRequest,
     ) -> Result<v1::GiveBackKeysResponse, OperationError> {
         let region = region_name(&request.region)?;
-        let after = request.marker.as_deref();
+        let after = request.marker.as_deref().filter(|marker| !marker.is_empty());
         let after: Option<KeyName> = after.map(|marker| parse_field("marker", marker)).transpose()?;
 
         let view = self.view_after_first_heartbeats().await?;
@@ -46,13 +60,23 @@ impl AdminCall {
             return Err(KmsError::IdentityConflict(text).into());
         }
 
-        let keys: Vec<KeyName> = view
-            .state
-            .replicable_keys(after)
-            .filter(|key| came_from(&view.state, key, &region))
-            .map(|key| key.name)
-            .take(KEYS_PER_CALL)
-            .collect();
+        if after.is_none() && self.is_still_catching_up(&region).await {
+            return Ok(v1::GiveBackKeysResponse {
+                next_marker: Some(String::new()),
+                moved: Some(0),
+                ..Default::default()
+            });
+        }
+
+        let view = self.raft.view();
+        let list_page = || -> Vec<KeyName> {
+            let keys = view.state.replicable_keys(after);
+            keys.filter(|key| came_from(&view.state, key, &region))
+                .map(|key| key.name)
+                .take(KEYS_PER_CALL)
+                .collect()
+        };
+        let keys = self.service.scan(&self.call, list_page).await?;
         let next_marker = (keys.len() == KEYS_PER_CALL).then(|| keys.last().map(ToString::to_string));
 
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
@@ -83,6 +107,29 @@ impl AdminCall {
         }
         response.moved = Some(awaited.len() as u64 - response.unfinished - response.declined);
         Ok(response)
+    }
+
+    /// Waits for `region` to acknowledge the records that it missed, because no key can move before that. Returns
+    /// whether it is making progress and needs more time. Without progress, the keys that are ready move anyway.
+    async fn is_still_catching_up(&self, region: &RegionName) -> bool {
+        let began = Instant::now();
+        let before = self.raft.view().state.backlog(region);
+        while began.elapsed() < CATCH_UP_TIMEOUT {
+            let view = self.raft.view();
+            if has_caught_up(&view.state, region) {
+                return false;
+            }
+
+            // A returned region refuses each record until it has reported its copy, which clears the refusal.
+            let backlog = view.state.backlog(region);
+            let acknowledged = before.records.saturating_sub(backlog.records);
+            let progress = acknowledged.max(before.refused.abs_diff(backlog.refused));
+            if progress >= PROGRESS_RECORDS_MIN && began.elapsed() >= CATCH_UP_WAIT_MIN {
+                return true;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        false
     }
 
     /// Returns the keys whose move has begun, and the reasons why the others were refused.
@@ -174,6 +221,19 @@ pub(crate) fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> b
     copy.is_some_and(|copy| copy.lost_home.as_ref() == Some(region))
         && !key.is_replica()
         && (state.is_active_primary(key) || is_moving(state, &key.name, region))
+}
+
+/// Whether `region` has the keys that would move to it, and their handovers would not queue behind many other records.
+fn has_caught_up(state: &State, region: &RegionName) -> bool {
+    let must_move = |record: RecordId| {
+        let RecordId::Key(name) = record else {
+            return false;
+        };
+        state.key(&name).is_some_and(|key| came_from(state, key, region)) && !is_moving(state, &name, region)
+    };
+
+    state.backlog(region).records <= KEYS_PER_CALL as u64
+        && !state.outbox_of(region, None).any(|row| must_move(row.record))
 }
 
 fn is_moving(state: &State, key: &KeyName, target: &RegionName) -> bool {

@@ -12,12 +12,11 @@ use crate::convert::time;
 use crate::council::{VOTING_TIMEOUT, council_error, current_members, member, refuse, region_name};
 use kms_domain::council::validate_motion;
 use kms_domain::model::council::{CouncilMember, Motion};
-use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
-use kms_replication::{CouncilError, FailoverPreview};
+use kms_replication::{CouncilError, FailoverPreview, OrphanCounts};
 use kms_text::count;
 use plan::FailoverPlan;
 use tokio::time::Instant;
@@ -29,8 +28,15 @@ pub(crate) const REACHABLE_WITHIN: Duration = Duration::from_secs(15);
 /// How long a call waits for the orphans to get a primary. Failover continues after this timeout.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long a call waits for them if its caller follows the progress of a longer failover.
+const EARLY_RETURN_AFTER: Duration = Duration::from_secs(5);
+
 /// How often a waiting call checks the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// While more keys than this are failing over, it checks only at the longer interval.
+const LARGE_FAILOVER_KEYS: u64 = 1_000;
+const LARGE_FAILOVER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most keys that a response lists individually.
 const LISTED_KEYS_MAX: usize = 10_000;
@@ -74,7 +80,7 @@ impl AdminCall {
         let state = &view.state;
         let planned = self.plan(state, &request, &named, first.as_ref());
         let plan = planned.map_err(council_error)?;
-        let mut resolution = state.newest_resolution().map_or(0, |newest| newest.number);
+        let resolution = state.newest_resolution().map_or(0, |newest| newest.number);
 
         let subject = lost_regions(&plan.lost);
         let glass = self.evaluate_break_glass(state, &subject, request.break_glass.as_deref());
@@ -95,7 +101,7 @@ impl AdminCall {
 
         let outlook = self.preview_with_all_survivors(&plan.lost).await?;
         let has_failed_over = |region: &RegionName| state.is_lost(region) && !state.relies_on(region);
-        let is_done = named.iter().all(has_failed_over) && outlook.copies.is_empty();
+        let is_done = named.iter().all(has_failed_over) && outlook.key_count() == 0;
         if is_done && !request.readmits && !request.retires && matches!(glass, BreakGlass::NotRequested) {
             return Err(council_error(CouncilError::Refused(format!(
                 "resolution {} already declared {} lost, and no key is waiting for a primary: nothing is \
@@ -105,17 +111,20 @@ impl AdminCall {
             ))));
         }
 
-        if !request.dry_run {
-            self.pass_resolution(&request, &plan, &glass, resolution).await?;
-            resolution = self.await_failover().await?;
+        let mut response = build_response(&outlook, plan.survivors(), resolution, request.list_keys);
+        if request.dry_run {
+            return Ok(response);
         }
 
-        Ok(build_response(
-            &outlook,
-            plan.survivors(),
-            resolution,
-            request.list_keys,
-        ))
+        self.pass_resolution(&request, &plan, &glass, resolution).await?;
+        if request.returns_early {
+            let unfinished = self.await_primaries(EARLY_RETURN_AFTER).await?;
+            response.unfinished = (unfinished > 0).then_some(unfinished);
+            response.resolution = self.newest_resolution_number().await?;
+        } else {
+            response.resolution = self.await_failover().await?;
+        }
+        Ok(response)
     }
 
     /// Asks the surviving regions which keys they could take over. Fails unless all of them respond.
@@ -230,38 +239,51 @@ impl AdminCall {
             .replication
             .adopt_resolutions_of(&keep, Instant::now() + VOTING_TIMEOUT);
         settled.await.map_err(council_error)?;
-        let view = self.view().await?;
         Ok(v1::SettleLossResponse {
-            resolution: view.state.newest_resolution().map_or(0, |newest| newest.number),
+            resolution: self.newest_resolution_number().await?,
         })
+    }
+
+    async fn newest_resolution_number(&self) -> Result<u64, OperationError> {
+        let view = self.view().await?;
+        Ok(view.state.newest_resolution().map_or(0, |newest| newest.number))
     }
 
     /// Waits until every orphan that can get a primary has one. Returns the number of the newest resolution.
     pub(crate) async fn await_failover(&self) -> Result<u64, OperationError> {
-        let deadline = Instant::now() + FAILOVER_TIMEOUT;
-        loop {
-            let outlook = self
-                .replication
-                .preview_failover(&[], deadline)
-                .await
-                .map_err(council_error)?;
-            let waits = outlook
-                .copies
-                .values()
-                .any(|copies| copies.values().any(|takes| *takes));
-            if waits && Instant::now() + POLL_INTERVAL >= deadline {
-                return Err(OperationError::Timeout(format!(
-                    "the resolution has passed, but failover has not finished for {}: `kmsctl disaster \
-                     status` shows the progress and the unreachable regions",
-                    count(outlook.copies.len(), "key")
-                )));
-            }
-            if !waits {
-                let view = self.view().await?;
-                return Ok(view.state.newest_resolution().map_or(0, |newest| newest.number));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+        let unfinished = self.await_primaries(FAILOVER_TIMEOUT).await?;
+        if unfinished > 0 {
+            return Err(OperationError::Timeout(format!(
+                "the resolution has passed, but failover has not finished for {}: `kmsctl disaster status` \
+                 shows the progress and the unreachable regions",
+                count(unfinished, "key")
+            )));
         }
+        self.newest_resolution_number().await
+    }
+
+    /// Waits for the failover for about `wait_max`. Returns the number of keys that are still failing over.
+    async fn await_primaries(&self, wait_max: Duration) -> Result<u64, OperationError> {
+        let deadline = Instant::now() + wait_max;
+        loop {
+            let unfinished = self.count_orphans().await?.failing_over;
+            if unfinished == 0 || Instant::now() >= deadline {
+                return Ok(unfinished);
+            }
+
+            let interval = if unfinished > LARGE_FAILOVER_KEYS {
+                LARGE_FAILOVER_POLL_INTERVAL
+            } else {
+                POLL_INTERVAL
+            };
+            tokio::time::sleep(interval).await;
+        }
+    }
+
+    async fn count_orphans(&self) -> Result<OrphanCounts, OperationError> {
+        let deadline = Instant::now() + VOTING_TIMEOUT;
+        let counts = self.replication.count_orphans(deadline).await;
+        counts.map_err(council_error)
     }
 
     /// Reports which regions were lost, and how many keys still have no primary.
@@ -277,12 +299,7 @@ impl AdminCall {
                 ..Default::default()
             });
         };
-        let deadline = Instant::now() + VOTING_TIMEOUT;
-        let outlook = self
-            .replication
-            .preview_failover(&[], deadline)
-            .await
-            .map_err(council_error)?;
+        let orphans = self.count_orphans().await?;
         let regions = view.state.losses().map(|loss| v1::LostRegion {
             region: loss.region.to_string(),
             resolution: loss.resolutions.last().copied().unwrap_or_default(),
@@ -294,8 +311,9 @@ impl AdminCall {
             operator: newest.motion.operator.clone(),
             time: Some(time(newest.motion.time)),
             regions: regions.collect(),
-            waiting: outlook.copies.len() as u64,
-            silent: outlook.silent.iter().map(ToString::to_string).collect(),
+            waiting: orphans.waiting,
+            failing_over: Some(orphans.failing_over),
+            silent: orphans.silent.iter().map(ToString::to_string).collect(),
             unsettled,
         })
     }
@@ -360,32 +378,28 @@ fn build_response(
     resolution: u64,
     lists_keys: bool,
 ) -> v1::PromoteAfterLossResponse {
-    let successor = |key: &KeyName| outlook.successor(key, order);
-    let taken_by = |region: &RegionName| {
-        let taken = outlook.copies.keys().filter(|key| successor(key) == Some(region));
-        taken.count() as u64
+    let count_taken_by = |region: Option<&RegionName>| {
+        let successors = outlook.successors(order);
+        successors.filter(|(_, successor)| *successor == region).count() as u64
     };
     let successors = order.iter().map(|region| v1::Successor {
         region: region.to_string(),
-        keys: taken_by(region),
+        keys: count_taken_by(Some(region)),
     });
     let listed = outlook
-        .copies
-        .keys()
+        .successors(order)
         .take(if lists_keys { LISTED_KEYS_MAX } else { 0 });
+
     v1::PromoteAfterLossResponse {
         resolution,
         successors: successors.filter(|successor| successor.keys > 0).collect(),
-        waiting: outlook
-            .copies
-            .keys()
-            .filter(|key| successor(key).is_none())
-            .count() as u64,
+        waiting: count_taken_by(None),
         approval: None,
+        unfinished: None,
         keys: listed
-            .map(|key| v1::KeySuccession {
+            .map(|(key, successor)| v1::KeySuccession {
                 key: key.to_string(),
-                region: successor(key).map(ToString::to_string),
+                region: successor.map(ToString::to_string),
             })
             .collect(),
     }

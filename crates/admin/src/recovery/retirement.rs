@@ -84,7 +84,7 @@ impl AdminCall {
         let lost = std::slice::from_ref(region);
         let outlook = self.replication.preview_failover(lost, deadline).await;
         let outlook = outlook.map_err(council_error)?;
-        let keys = outlook.copies.len();
+        let keys = outlook.key_count();
         let accounts = state.accounts_managed_by(region);
 
         let is_running = *region == self.config.region || self.is_reachable(region);

@@ -8,13 +8,13 @@ mod status;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
 use crate::{output, output_file};
 use pause::PauseTarget;
@@ -138,26 +138,22 @@ struct Progress {
     verb: &'static str,
     done: usize,
     total: usize,
-    reported_at: Instant,
+    lines: ProgressLines,
 }
 
 impl Progress {
-    const INTERVAL: Duration = Duration::from_secs(2);
-
     fn start(verb: &'static str, total: usize) -> Self {
         Self {
             verb,
             done: 0,
             total,
-            reported_at: Instant::now(),
+            lines: ProgressLines::start(),
         }
     }
 
     fn advance(&mut self, keys: usize) {
         self.done += keys;
-        if self.reported_at.elapsed() >= Self::INTERVAL {
-            output::print_stderr(&format!("{} {} of {} keys", self.verb, self.done, self.total));
-            self.reported_at = Instant::now();
-        }
+        self.lines
+            .report(&format!("{} {} of {} keys", self.verb, self.done, self.total));
     }
 }

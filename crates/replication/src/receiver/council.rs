@@ -274,6 +274,7 @@ fn survey_copies(state: &State, survey: &Survey) -> Result<pb::CouncilResponse, 
         });
     Ok(pb::CouncilResponse {
         copies: copies.collect(),
+        orphan_count: Some(state.orphan_count() as u64),
         ..Default::default()
     })
 }

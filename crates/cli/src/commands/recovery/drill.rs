@@ -13,7 +13,7 @@ use kms_text::count;
 use serde_json::{Value, json};
 
 use super::failback::give_back;
-use super::failover::PROMOTION_TIMEOUT;
+use super::failover::{PROMOTION_TIMEOUT, fail_over};
 use crate::commands::multi_region::replication::with_refusals;
 use crate::commands::multi_region::wait::{describe, until};
 use crate::confirm::confirm;
@@ -158,7 +158,7 @@ impl DrillRun<'_> {
             dry_run,
             ..Default::default()
         };
-        let response = self.admin.call_with(Repeat::Unsafe, request).await?;
+        let response = fail_over(&self.admin, request).await?;
         let successors = response
             .successors
             .into_iter()

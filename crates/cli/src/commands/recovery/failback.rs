@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use kms_proto::admin::v1::{
-    GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest, SettleLossRequest,
-    SettleLossResponse, SettleUndoneChangesRequest, UndoneChanges,
+    DescribeReplicationRequest, GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest,
+    SettleLossRequest, SettleLossResponse, SettleUndoneChangesRequest, UndoneChanges,
 };
 use kms_text::count;
 use serde_json::{Value, json};
@@ -18,6 +18,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
+use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
@@ -335,18 +336,22 @@ impl GiveBack {
     }
 }
 
-/// Requests the failback of all keys, page by page, and returns the totals of the responses.
+/// Requests the failback of all keys, page by page, and returns the totals of the responses. Stops early if the
+/// region answers none of the moves that a page has started, because a key cannot change while it moves.
 pub(crate) async fn give_back(
     connection: &Connection,
     region: &str,
 ) -> Result<GiveBackKeysResponse, Failure> {
     let mut sum = GiveBackKeysResponse::default();
+    let mut progress = ProgressLines::start();
     loop {
         let request = GiveBackKeysRequest {
             region: region.to_owned(),
             marker: sum.next_marker.take(),
         };
         let page = connection.call(request).await?;
+        let has_stalled =
+            page.moving > 0 && page.unfinished > 0 && page.moved == Some(0) && page.declined == 0;
 
         sum.moving += page.moving;
         sum.moved = page.moved.map(|moved| moved + sum.moved.unwrap_or(0));
@@ -354,9 +359,35 @@ pub(crate) async fn give_back(
         sum.declined += page.declined;
         sum.refused.extend(page.refused);
 
-        sum.next_marker = page.next_marker;
-        if sum.next_marker.is_none() {
+        let Some(marker) = page.next_marker.filter(|_| !has_stalled) else {
             return Ok(sum);
-        }
+        };
+        let line = if marker.is_empty() {
+            describe_catch_up(connection, region).await
+        } else {
+            format!(
+                "{} moved to {region}",
+                count(sum.moved.unwrap_or(sum.moving), "key")
+            )
+        };
+        progress.report(&format!("In progress: {line}"));
+        sum.next_marker = Some(marker);
+    }
+}
+
+/// Says how far `region` is behind, or only that it is if the number cannot be read.
+async fn describe_catch_up(connection: &Connection, region: &str) -> String {
+    let request = DescribeReplicationRequest {
+        limit: Some(1),
+        ..Default::default()
+    };
+    let peers = connection.call(request).await.unwrap_or_default().peers;
+
+    match peers.iter().find(|peer| peer.region == region) {
+        Some(peer) => format!(
+            "{region} is catching up, with {} left",
+            count(peer.outbox_depth, "record")
+        ),
+        None => format!("{region} is catching up"),
     }
 }

@@ -9,6 +9,7 @@ use kms_proto::admin::v1::{
 };
 use kms_text::count;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use super::drill::Drill;
 use super::failback;
@@ -17,16 +18,23 @@ use super::lost_revocations::{self, RevocationsCommand};
 use super::readiness::Readiness;
 use crate::commands::recovery::council::approval_instructions;
 use crate::confirm::confirm;
-use crate::connection::Repeat;
+use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
+use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
-/// The time limit for a failover. The server collects votes, and then waits up to a minute for the keys to
-/// have a primary.
+/// The time limit for the call that starts a failover. The server collects votes, and in release 0.5.0 then waits up to
+/// a minute for the keys to have a primary.
 pub(crate) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// How long a command follows a failover that makes no progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How often it checks the progress.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Commands after the loss of a region.
 #[derive(Debug, Subcommand)]
@@ -241,8 +249,51 @@ pub(crate) async fn promote(
     session: &Session,
     request: PromoteAfterLossRequest,
 ) -> Result<PromoteAfterLossResponse, Failure> {
-    let connection = session.admin(PROMOTION_TIMEOUT)?;
-    connection.call_with(Repeat::Unsafe, request).await
+    fail_over(&session.admin(PROMOTION_TIMEOUT)?, request).await
+}
+
+/// Sends the request, and waits until the keys have a primary, for as long as they make progress.
+pub(crate) async fn fail_over(
+    connection: &Connection,
+    request: PromoteAfterLossRequest,
+) -> Result<PromoteAfterLossResponse, Failure> {
+    let request = PromoteAfterLossRequest {
+        returns_early: true,
+        ..request
+    };
+    let mut progress = ProgressLines::start();
+    let mut response = connection.call_with(Repeat::Unsafe, request).await?;
+
+    let mut unfinished = response.unfinished.take().unwrap_or(0);
+    let mut changed_at = Instant::now();
+    while unfinished > 0 {
+        let keys = count(unfinished, "key");
+        if changed_at.elapsed() >= STALL_TIMEOUT {
+            return Err(Failure::NotYet(format!(
+                "resolution {} has passed, but the failover of {keys} has made no progress for {} s: `kmsctl disaster \
+                 status` shows the unreachable regions",
+                response.resolution,
+                STALL_TIMEOUT.as_secs()
+            )));
+        }
+        progress.report(&format!("In progress: {keys} left to fail over"));
+        sleep(POLL_INTERVAL).await;
+
+        // The failover continues although a call fails, so that only counts as a lack of progress.
+        match connection.call(GetLossesRequest {}).await {
+            Ok(losses) => {
+                let left = losses
+                    .failing_over
+                    .unwrap_or(losses.waiting.saturating_sub(response.waiting));
+                if left != unfinished {
+                    unfinished = left;
+                    changed_at = Instant::now();
+                }
+            }
+            Err(failure) => output::print_stderr(&format!("Cannot read the progress: {failure}")),
+        }
+    }
+    Ok(response)
 }
 
 impl Promote {
@@ -257,7 +308,7 @@ impl Promote {
             list_keys: self.keys,
             break_glass: self.break_glass.clone(),
             readmits: self.readmits,
-            retires: false,
+            ..Default::default()
         };
         let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
         if !changes_nothing {
@@ -313,7 +364,10 @@ impl Promote {
 
 pub(crate) async fn get_losses(session: &Session) -> Result<GetLossesResponse, Failure> {
     let connection = session.admin(Duration::from_secs(20))?;
-    connection.call(GetLossesRequest {}).await
+    let mut losses = connection.call(GetLossesRequest {}).await?;
+    // Only a running command needs this number, so it is not part of the output.
+    losses.failing_over = None;
+    Ok(losses)
 }
 
 async fn status(session: &Session) -> Result<(), Failure> {

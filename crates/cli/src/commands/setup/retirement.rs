@@ -18,8 +18,8 @@ use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::Region;
 use crate::commands::approve;
-use crate::commands::recovery::failover::PROMOTION_TIMEOUT;
-use crate::connection::{Connection, Repeat};
+use crate::commands::recovery::failover::{PROMOTION_TIMEOUT, fail_over};
+use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
@@ -326,7 +326,7 @@ impl<'a> Site<'a> {
             retires: true,
             ..Default::default()
         };
-        self.admin.call_with(Repeat::Unsafe, request).await?;
+        fail_over(&self.admin, request).await?;
 
         self.losses()
             .into_iter()
