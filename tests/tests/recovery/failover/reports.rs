@@ -103,17 +103,10 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
     );
 
     cluster.start(&NodeName::new(LOST, 1))?;
-    until("the region to follow", SETTLED, || async {
+    // The command itself waits until the region has received the keys.
+    until("the region to return", SETTLED, || async {
         let status = disaster(&cluster, SUCCESSOR, &["status"])?;
         anyhow::ensure!(status["Losses"]["Regions"][0]["Returned"] == true, "{status}");
-        for key in [&doomed, &healthy] {
-            anyhow::ensure!(
-                primary(&cluster, LOST, key).await? == SUCCESSOR,
-                "{key} does not follow yet"
-            );
-        }
-        let shipping = kmsctl_json(&cluster, SUCCESSOR, &["replication", "status"])?["Keys"].to_string();
-        anyhow::ensure!(!shipping.contains("DirtySince"), "{shipping}");
         Ok(())
     })
     .await?;

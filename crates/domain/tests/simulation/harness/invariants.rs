@@ -9,6 +9,7 @@ mod ended_imports_stay_ended;
 mod grants_follow_keys;
 mod identities_follow_home;
 mod imported_bytes;
+mod indexes_match_rows;
 mod kmip_objects_are_safe;
 mod materials_only_grow;
 mod one_primary_per_epoch;
@@ -92,6 +93,7 @@ impl Invariants {
                 Box::new(protected_keys_are_safe::ProtectedKeysAreSafe::default()),
                 Box::new(grants_follow_keys::GrantsFollowKeys::default()),
                 Box::new(ended_imports_stay_ended::EndedImportsStayEnded::default()),
+                Box::new(indexes_match_rows::IndexesMatchRows),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }
