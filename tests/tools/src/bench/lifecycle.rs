@@ -11,7 +11,7 @@ use crate::bench::run::Settings;
 use crate::bench::scale::{folder_bytes, mib, restart, wait_until_idle};
 use crate::bench::sites::{self, OWNER, PARTNER, REGIONS};
 use crate::bench::tenants::{Scale, create_keys, create_roles};
-use crate::bench::usage::written_bytes;
+use crate::bench::usage::{write_call_bytes, written_bytes};
 use anyhow::{Context, bail, ensure};
 use kms_harness::calls::status;
 use kms_harness::cluster::Endpoint;
@@ -166,16 +166,19 @@ impl Run<'_> {
         } else {
             IDLE_WINDOW
         };
-        let written = || anyhow::Ok([written_bytes(pids[0])?, written_bytes(pids[1])?]);
+        let counters = |pid| anyhow::Ok([write_call_bytes(pid)?, written_bytes(pid)?]);
+        let written = || anyhow::Ok([counters(pids[0])?, counters(pids[1])?]);
         for period in ["first", "second"] {
             let before = written()?;
             tokio::time::sleep(window).await;
             let after = written()?;
 
             for (index, node) in nodes.iter().enumerate() {
-                let kib = (after[index] - before[index]) as f64 / 1_024.0;
-                let name = format!("writes of idle {node}, {period} {window:?}");
-                self.record(Figure::plain(name, kib / window.as_secs_f64(), "KiB/s"))?;
+                for (counter, what) in ["writes", "dirtied page cache"].into_iter().enumerate() {
+                    let kib = (after[index][counter] - before[index][counter]) as f64 / 1_024.0;
+                    let name = format!("{what} of idle {node}, {period} {window:?}");
+                    self.record(Figure::plain(name, kib / window.as_secs_f64(), "KiB/s"))?;
+                }
             }
         }
         Ok(())

@@ -108,13 +108,26 @@ pub fn thread_seconds(pid: u32) -> anyhow::Result<Vec<(String, f64)>> {
 /// # Errors
 /// Fails if the process does not exist. A node forbids tracing, so only root can read this.
 pub fn written_bytes(pid: u32) -> anyhow::Result<u64> {
+    io_counter(pid, "write_bytes")
+}
+
+/// Returns the bytes that a process has passed to write calls, for files and sockets. [`written_bytes`] can be far
+/// higher, because it counts a whole folio of the page cache, which may have megabytes, when one byte of it changes.
+///
+/// # Errors
+/// As for [`written_bytes`].
+pub fn write_call_bytes(pid: u32) -> anyhow::Result<u64> {
+    io_counter(pid, "wchar")
+}
+
+fn io_counter(pid: u32, name: &str) -> anyhow::Result<u64> {
     let path = format!("/proc/{pid}/io");
     let counters = read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     let written = counters
         .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "));
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     Ok(written
-        .with_context(|| format!("{path} has no write_bytes"))?
+        .with_context(|| format!("{path} has no {name}"))?
         .parse()?)
 }
 
