@@ -118,7 +118,9 @@ impl AdminCall {
 
         self.pass_resolution(&request, &plan, &glass, resolution).await?;
         if request.returns_early {
-            let unfinished = self.await_primaries(EARLY_RETURN_AFTER).await?;
+            let unfinished = self
+                .await_primaries(&response.successors, EARLY_RETURN_AFTER)
+                .await?;
             response.unfinished = (unfinished > 0).then_some(unfinished);
             response.resolution = self.newest_resolution_number().await?;
         } else {
@@ -251,7 +253,7 @@ impl AdminCall {
 
     /// Waits until every orphan that can get a primary has one. Returns the number of the newest resolution.
     pub(crate) async fn await_failover(&self) -> Result<u64, OperationError> {
-        let unfinished = self.await_primaries(FAILOVER_TIMEOUT).await?;
+        let unfinished = self.await_primaries(&[], FAILOVER_TIMEOUT).await?;
         if unfinished > 0 {
             return Err(OperationError::Timeout(format!(
                 "the resolution has passed, but failover has not finished for {}: `kmsctl disaster status` \
@@ -263,10 +265,26 @@ impl AdminCall {
     }
 
     /// Waits for the failover for about `wait_max`. Returns the number of keys that are still failing over.
-    async fn await_primaries(&self, wait_max: Duration) -> Result<u64, OperationError> {
+    /// That includes all keys of those `successors` that do not respond.
+    async fn await_primaries(
+        &self,
+        successors: &[v1::Successor],
+        wait_max: Duration,
+    ) -> Result<u64, OperationError> {
         let deadline = Instant::now() + wait_max;
         loop {
-            let unfinished = self.count_orphans().await?.failing_over;
+            let orphans = self.count_orphans().await?;
+            let unknown: u64 = successors
+                .iter()
+                .filter(|successor| {
+                    orphans
+                        .silent
+                        .iter()
+                        .any(|region| region.as_str() == successor.region)
+                })
+                .map(|successor| successor.keys)
+                .sum();
+            let unfinished = orphans.failing_over.max(unknown);
             if unfinished == 0 || Instant::now() >= deadline {
                 return Ok(unfinished);
             }

@@ -265,10 +265,11 @@ pub(crate) async fn fail_over(
     let mut response = connection.call_with(Repeat::Unsafe, request).await?;
 
     let mut unfinished = response.unfinished.take().unwrap_or(0);
-    let mut changed_at = Instant::now();
+    let mut silent: Vec<String> = Vec::new();
+    let mut progressed_at = Instant::now();
     while unfinished > 0 {
         let keys = count(unfinished, "key");
-        if changed_at.elapsed() >= STALL_TIMEOUT {
+        if progressed_at.elapsed() >= STALL_TIMEOUT {
             return Err(Failure::NotYet(format!(
                 "resolution {} has passed, but the failover of {keys} has made no progress for {} s: `kmsctl disaster \
                  status` shows the unreachable regions",
@@ -282,18 +283,33 @@ pub(crate) async fn fail_over(
         // The failover continues although a call fails, so that only counts as a lack of progress.
         match connection.call(GetLossesRequest {}).await {
             Ok(losses) => {
-                let left = losses
-                    .failing_over
-                    .unwrap_or(losses.waiting.saturating_sub(response.waiting));
-                if left != unfinished {
-                    unfinished = left;
-                    changed_at = Instant::now();
+                // The number also changes when a region stops or resumes responding, which is no progress.
+                let left = count_unfinished(&response, &losses);
+                if left < unfinished && losses.silent == silent {
+                    progressed_at = Instant::now();
                 }
+                unfinished = left;
+                silent = losses.silent;
             }
             Err(failure) => output::print_stderr(&format!("Cannot read the progress: {failure}")),
         }
     }
     Ok(response)
+}
+
+/// Counts the keys that are still failing over. That includes all keys of a successor that does not respond.
+fn count_unfinished(failover: &PromoteAfterLossResponse, losses: &GetLossesResponse) -> u64 {
+    let reported = losses
+        .failing_over
+        .unwrap_or(losses.waiting.saturating_sub(failover.waiting));
+    let unknown: u64 = failover
+        .successors
+        .iter()
+        .filter(|successor| losses.silent.contains(&successor.region))
+        .map(|successor| successor.keys)
+        .sum();
+
+    reported.max(unknown)
 }
 
 impl Promote {
