@@ -233,6 +233,14 @@ impl DrillRun<'_> {
             let give_back_all = async || {
                 let outcome = give_back(&admin, lost).await?;
                 given_back += outcome.moving;
+                if outcome.unfinished > 0 {
+                    left = None;
+                    return Err(Failure::NotYet(format!(
+                        "{lost} has neither accepted nor declined {}",
+                        count(outcome.unfinished, "key")
+                    )));
+                }
+
                 left = Some(outcome.refused.iter().map(crate::json::of).collect::<Vec<_>>());
                 // Retrying a key that the region declined would give the same result.
                 if outcome.refused.len() as u64 == outcome.declined {
