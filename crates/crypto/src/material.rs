@@ -15,6 +15,7 @@ use kms_domain::vocabulary::{AccountId, KeyId, KeySpec, MaterialId};
 use subtle::ConstantTimeEq;
 
 const COMMITMENT_LABEL: &str = "concord.kms/material-commitment/v1";
+const ID_LABEL: &str = "concord.kms/material-id/v1";
 
 /// Identifies one version of a key's material in all regions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,6 +39,15 @@ impl MaterialName {
 
 /// Material of a SYMMETRIC_DEFAULT key: 256 bits, used only to derive a key for each message.
 pub struct SymmetricMaterial(pub(crate) SecretKey256);
+
+impl SymmetricMaterial {
+    /// Derives the id of imported material: `HMAC-SHA256(material, label || account || key id)`. The id is public, and
+    /// allows testing a guess of the material, as any ciphertext does.
+    pub fn derive_id(&self, account: &AccountId, key_id: &KeyId) -> MaterialId {
+        let fields = Fields::new(ID_LABEL).account(account).key_id(key_id);
+        MaterialId(hmac_sha256(self.0.expose(), &fields))
+    }
+}
 
 /// The material of a KMS key, with one variant per family of key specs.
 pub enum KeyMaterial {
@@ -239,12 +249,15 @@ impl MaterialCommitment {
 
     fn of(material: &[u8], name: &MaterialName) -> Self {
         let fields = name.append_to(Fields::new(COMMITMENT_LABEL));
-        let tag = aws_hmac::sign(
-            &aws_hmac::Key::new(aws_hmac::HMAC_SHA256, material),
-            fields.as_bytes(),
-        );
-        let mut bytes = [0; Self::BYTES];
-        bytes.copy_from_slice(tag.as_ref());
-        Self(bytes)
+        Self(hmac_sha256(material, &fields))
     }
+}
+
+fn hmac_sha256(material: &[u8], fields: &Fields) -> [u8; 32] {
+    let key = aws_hmac::Key::new(aws_hmac::HMAC_SHA256, material);
+    let tag = aws_hmac::sign(&key, fields.as_bytes());
+
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(tag.as_ref());
+    bytes
 }

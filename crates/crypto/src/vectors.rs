@@ -311,6 +311,22 @@ fn commitments_to_material_stay_the_same() {
     }
 }
 
+#[test]
+fn ids_of_imported_material_stay_the_same() {
+    for vector in Vector::all(include_str!("../tests/vectors/material_commitment.json")) {
+        let (name, material) = (vector.name(), vector.material());
+        let symmetric = material.as_symmetric().expect("symmetric material");
+
+        let fields = fields_by_hand(&[
+            b"concord.kms/material-id/v1",
+            name.account.digits(),
+            &name.key_id.bytes,
+        ]);
+        let expected = hmac_by_hand(&vector.bytes("material"), &fields);
+        assert_eq!(symmetric.derive_id(&name.account, &name.key_id).0, expected);
+    }
+}
+
 /// The regions and keys of a shipment vector.
 struct Shipment {
     source: RegionIncarnation,

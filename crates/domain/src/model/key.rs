@@ -99,6 +99,15 @@ impl Key {
         self.import.as_ref()?.pending
     }
 
+    /// Whether the ids of new materials derive from their bytes. A ciphertext names its material by id, so importing the
+    /// bytes then makes it readable even if every row of that material is lost. A multi-Region key has random ids,
+    /// because its replicas could mistake an earlier import for that of a new material.
+    pub fn derives_material_ids(&self) -> bool {
+        self.origin == KeyOrigin::External
+            && self.spec == KeySpec::SymmetricDefault
+            && !self.name.key_id.is_multi_region()
+    }
+
     /// See [`Import::terms`].
     pub fn import_terms(&self) -> &[ImportTerm] {
         self.import.as_ref().map_or(&[], |import| &import.terms)

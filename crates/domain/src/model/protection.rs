@@ -86,7 +86,7 @@ impl Key {
     }
 
     /// Whether a pending material must keep its row when it is deleted, because a failover has rolled back the rotation
-    /// to it. The ciphertexts under it decrypt again only if a later import gets the same id.
+    /// to it. Ciphertexts depend on it, and earlier releases gave it an id that no later import would get.
     pub(crate) fn has_used(&self, pending: &Material) -> bool {
         self.is_protected_import() && pending.rotation_date.is_some()
     }

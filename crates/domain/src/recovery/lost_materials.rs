@@ -1,6 +1,6 @@
 //! Recovers key materials that only a lost region held.
 
-use crate::model::key::{Key, Material};
+use crate::model::key::{Key, Material, RotationKind};
 use crate::model::multi_region::{AcceptOutcome, MultiRegion};
 use crate::model::rows::Row;
 use crate::multi_region::keys::incoming::RecordView;
@@ -11,6 +11,7 @@ use crate::multi_region::keys::shared_change::shared_change;
 use crate::rules::keys::count_authz_change;
 use crate::rules::materials::{import_of, material_after};
 use crate::state::copies::lacks_material;
+use crate::vocabulary::Timestamp;
 use crate::{Changes, State};
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ pub(crate) fn add_lost_materials(
     let mut key = held.clone();
     if held.is_protected_import() && !lacks_material(state, held) {
         add_lost_imports(state, view, shipped, &mut key, changes);
-        record_lost_rotation(state, view, &mut key, changes);
+        record_lost_use(state, view, shipped.time, &mut key, changes);
         count_authz_change(held, &mut key);
     } else {
         add_materials(state, changes, &mut key, shipped, view);
@@ -60,11 +61,9 @@ fn add_lost_imports(
     key: &mut Key,
     changes: &mut Changes,
 ) {
-    let pending = view.record.import.as_ref().and_then(|import| import.pending);
     let mut wanted = shipped.materials.to_vec();
     wanted.retain(|brought| {
-        let is_used = Some(brought.material_id) != pending || brought.rotation_date.is_some();
-        is_used && state.material(&key.name, &brought.material_id).is_none()
+        view.has_used_import(brought.material_id) && state.material(&key.name, &brought.material_id).is_none()
     });
 
     let lost = ShippedMaterials {
@@ -81,19 +80,26 @@ fn add_lost_imports(
     }
 }
 
-/// Records that the sender has rotated to the material that is pending here, so that a deletion keeps its row.
-fn record_lost_rotation(state: &State, view: &RecordView<'_>, key: &mut Key, changes: &mut Changes) {
-    let Some(rotation) = key.imported_pending().and_then(|id| view.rotation_to(id)) else {
+/// Records that the sender has used the material that is pending here, so that a deletion keeps its row. If it was the
+/// sender's first import, it has no rotation date there, and gets `time`.
+fn record_lost_use(
+    state: &State,
+    view: &RecordView<'_>,
+    time: Timestamp,
+    key: &mut Key,
+    changes: &mut Changes,
+) {
+    let Some(id) = key.imported_pending().filter(|id| view.has_used_import(*id)) else {
         return;
     };
-    let pending = material_after(state, changes, &key.name, &rotation.material_id);
+    let pending = material_after(state, changes, &key.name, &id);
     let Some(unused) = pending.filter(|material| !key.has_used(material)) else {
         return;
     };
 
     changes.put(Row::Material(Arc::new(Material {
-        rotation_date: rotation.rotation_date,
-        rotation_kind: rotation.rotation_kind,
+        rotation_date: Some(view.rotation_date(id).unwrap_or(time)),
+        rotation_kind: Some(RotationKind::OnDemand),
         ..Material::clone(&unused)
     })));
     key.revisions.material = key.revisions.material.saturating_add(1);

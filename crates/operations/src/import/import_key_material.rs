@@ -56,7 +56,6 @@ pub(crate) async fn import_key_material(
         CIPHERTEXT_BYTES_MAX,
     )?;
     let options = parse_import(service, &request)?;
-    let new_id = MaterialId(service.keyring.random_bytes());
     let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
 
     // Unwrapping and validating the material is expensive, especially for RSA. Do it once, after
@@ -76,7 +75,7 @@ pub(crate) async fn import_key_material(
         .change(call, &request, authorize, |key| {
             options.check(key)?;
             let row = parameters_of(service, key, &request.import_token, &options)?;
-            decide_import(service, key, row.id, &material, new_id, &options)
+            decide_import(service, key, row.id, &material, &options)
         })
         .await?;
 
@@ -164,7 +163,6 @@ fn decide_import(
     key: &AuthorizedKey,
     token: ImportTokenId,
     material: &KeyMaterial,
-    new_id: MaterialId,
     options: &ImportOptions,
 ) -> Result<AuthorizedChange, OperationError> {
     let state = key.state();
@@ -187,7 +185,7 @@ fn decide_import(
         .into());
     }
 
-    let material_id = matched.unwrap_or(new_id);
+    let material_id = matched.unwrap_or_else(|| new_material_id(service, row, material));
     let name = material_name(row, material_id);
     let wrapped = service
         .keyring
@@ -218,6 +216,16 @@ fn decide_import(
     Ok(decided.wrapped_under(wrapping_key))
 }
 
+/// The id of material that the key does not have yet.
+fn new_material_id(service: &Service, key: &Key, material: &KeyMaterial) -> MaterialId {
+    match material.as_symmetric() {
+        Some(symmetric) if key.derives_material_ids() => {
+            symmetric.derive_id(&key.name.account, &key.name.key_id)
+        }
+        _ => MaterialId(service.keyring.random_bytes()),
+    }
+}
+
 /// Checks that an adopted key gets the private key that it had in the previous KMS, if its public key is known. The
 /// first import is final, so another key would invalidate the old signatures and ciphertexts for good.
 fn check_previous_public_key(key: &AuthorizedKey, material: &KeyMaterial) -> Result<(), KmsError> {
@@ -241,7 +249,7 @@ fn check_previous_public_key(key: &AuthorizedKey, material: &KeyMaterial) -> Res
 
 /// Finds the key's existing material with the same bytes, by comparing commitments.
 ///
-/// There are two if both sides of a failover have imported them as new material. The result is then the `named` one, or
+/// There are two if both sides of a failover have imported them as new material with random ids. The result is then the `named` one, or
 /// else one whose bytes are missing here.
 fn find_matching_material(
     service: &Service,

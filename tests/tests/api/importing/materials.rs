@@ -325,7 +325,7 @@ async fn deleting_material_blocks_the_key_unless_it_is_pending() -> anyhow::Resu
     let again = import_as(&mut kms, peer, id, &generated[2], NEW)
         .await??
         .key_material_id;
-    assert_ne!(again, third, "removed material gets a new id");
+    assert_eq!(again, third, "removed material gets its id again");
     let decrypted = decrypt_with(&mut kms, id, SYMMETRIC, &old).await?;
     assert_eq!(decrypted.plaintext, b"old");
     fixture.cluster.passed();

@@ -15,7 +15,7 @@ use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
 use crate::model::rows::Region;
 use crate::multi_region::addresses::address_problem;
 use crate::rules::validation::{check_description, check_policy, check_tags};
-use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, KeySpec, MaterialId, RegionName};
+use crate::vocabulary::{Epoch, Incarnation, KeyOrigin, KeySpec, MaterialId, RegionName, Timestamp};
 use std::sync::Arc;
 
 /// A shipped record without its key materials.
@@ -43,11 +43,17 @@ impl RecordView<'_> {
         state.ended_by(&self.record.stamp.epoch).is_some()
     }
 
-    /// The sender's entry for a material, if it knows of a rotation to it. Senders list their materials after any loss.
-    pub(crate) fn rotation_to(&self, id: MaterialId) -> Option<&KnownMaterial> {
-        self.known_materials
-            .iter()
-            .find(|known| known.material_id == id && known.rotation_date.is_some())
+    /// When the key rotated to a material, if the sender knows. Senders list their materials after any loss.
+    pub(crate) fn rotation_date(&self, id: MaterialId) -> Option<Timestamp> {
+        let mut known = self.known_materials.iter();
+        known.find(|known| known.material_id == id)?.rotation_date
+    }
+
+    /// Whether the sender has an imported material, and knows that it has been current at some site.
+    pub(crate) fn has_used_import(&self, id: MaterialId) -> bool {
+        self.record.import.as_ref().is_some_and(|import| {
+            import.materials.contains(&id) && (import.pending != Some(id) || self.rotation_date(id).is_some())
+        })
     }
 
     /// The epoch at which the record offers the primary role to this region, if it does.

@@ -158,7 +158,9 @@ fn record_holding(
     changes: &mut Changes,
 ) {
     let mut key = held.clone();
-    let progressed = record_materials_held(state, receipt, changes);
+    // An imported material can be removed and return with the same id, so an earlier receipt may no longer be true.
+    let may_be_outdated = !is_current && held.is_protected_import();
+    let progressed = !may_be_outdated && record_materials_held(state, receipt, changes);
     let took_it = adopted.is_some() && adopted == receipt.stamp.as_ref();
     if took_it {
         record_acknowledgement(state, &mut key, &receipt.from, receipt.stamp.as_ref());

@@ -366,14 +366,10 @@ fn has_unlisted_material(state: &State, view: &RecordView<'_>) -> bool {
 /// Whether this copy of a protected key has used an imported material that the record's primary lacks, or would remove
 /// as unused. Only an orphan can report that, so the copy must do so before it follows.
 fn has_unknown_import(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
-    let Some(import) = &view.record.import else {
-        return false;
-    };
-    let is_kept = |id: MaterialId| {
-        import.materials.contains(&id) && (import.pending != Some(id) || view.rotation_to(id).is_some())
-    };
-
-    key.is_protected_import() && !view.is_of_lost_region(state) && !used_materials(state, key).all(is_kept)
+    key.is_protected_import()
+        && view.record.import.is_some()
+        && !view.is_of_lost_region(state)
+        && used_materials(state, key).any(|id| !view.has_used_import(id))
 }
 
 /// Whether this copy must send its materials to the new primary before it follows. A former primary may have

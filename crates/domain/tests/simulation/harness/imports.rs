@@ -53,7 +53,11 @@ impl World {
                 }
             }
             0..=13 => {
-                let secret: [u8; 32] = self.prng.bytes();
+                let mut secret: [u8; 32] = self.prng.bytes();
+                // With few secrets, removed materials return, and both sides of a failover import the same one.
+                if key.derives_material_ids() {
+                    secret = [secret[0] % 8; 32];
+                }
                 self.import(here, key, &secret, expires);
             }
             14 | 15 => {
@@ -129,7 +133,7 @@ impl World {
             },
             matched,
             material: NewMaterial {
-                material_id: matched.unwrap_or(MaterialId(self.prng.bytes())),
+                material_id: matched.unwrap_or(new_material_id(key, secret, self.prng.bytes())),
                 wrapped: wrap(&region, secret),
             },
             commitment: wrap(&region, &commit(secret)),
@@ -149,6 +153,19 @@ impl World {
             .find(|row| self.secret_of(here, row).as_deref() == Some(secret))
             .map(|row| row.material_id)
     }
+}
+
+/// The id of new material. It models the derivation by folding the secret.
+fn new_material_id(key: &Key, secret: &[u8], random: [u8; 32]) -> MaterialId {
+    if !key.derives_material_ids() {
+        return MaterialId(random);
+    }
+
+    let mut id = [0; 32];
+    for (at, byte) in secret.iter().enumerate() {
+        id[at % 32] ^= byte;
+    }
+    MaterialId(id)
 }
 
 /// Whether `row` is pending rotation, and is imported in the primary and in every replica.

@@ -412,6 +412,32 @@ fn release_keeps_the_id_of_material_that_only_the_partner_used() {
     }
 }
 
+#[test]
+fn material_that_only_a_wiped_owner_used_gets_its_id_again() {
+    let (mut world, key, _) = imported(None);
+    import(&mut world, OWNER, key, NEXT_SECRET, None).unwrap();
+    world.converge();
+    world
+        .propose_now(OWNER, Command::RotateToImportedMaterial(key))
+        .unwrap();
+    let used = current_material(&world, OWNER, key);
+
+    promote(&mut world, OWNER, [1, 2]);
+    import(&mut world, PARTNER, key, SECRET, None).unwrap();
+    import(&mut world, PARTNER, key, NEXT_SECRET, Some(20)).unwrap();
+    pass_a_month(&mut world);
+    assert!(world.regions[PARTNER].state.material(&key, &used).is_none());
+
+    let reply = import(&mut world, PARTNER, key, NEXT_SECRET, None).unwrap();
+    assert_eq!(reply, Reply::KeyMaterialImported { material_id: used });
+
+    recreate(&mut world, OWNER);
+    world.recover_and_converge(&[OWNER]);
+    fail_back(&mut world);
+    let material = world.regions[OWNER].state.material(&key, &used);
+    assert!(material.is_some_and(|material| material.wrapped.is_some()));
+}
+
 /// Returns two sites without a witness, and a protected key before its first import.
 fn two_sites() -> (World, KeyName) {
     let mut world = installation(1, 2, None);

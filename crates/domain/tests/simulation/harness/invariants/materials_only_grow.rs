@@ -1,5 +1,6 @@
 //! A key's materials form a grow-only set: a material is removed only with its key, unless it was imported
-//! and never current. A material id always identifies the same secret in every region.
+//! and never current. A material id always identifies the same secret in every region. The imported secret of a
+//! single-Region key also keeps its id, even if every site that knew it was wiped, so its ciphertexts stay recoverable.
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::model_crypto::unwrap;
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default, Clone)]
 pub(crate) struct MaterialsOnlyGrow {
     secrets: BTreeMap<(KeyName, MaterialId), Vec<u8>>,
+    derived_ids: BTreeMap<(KeyName, Vec<u8>), MaterialId>,
     ever_current: BTreeSet<(KeyName, MaterialId)>,
 }
 
@@ -56,6 +58,18 @@ impl Invariant for MaterialsOnlyGrow {
                     entry.here.name, key.key_id
                 ));
             }
+            let is_derived = entry
+                .here
+                .state
+                .key(key)
+                .is_some_and(|key| key.derives_material_ids());
+            if is_derived && *self.derived_ids.entry((*key, secret)).or_insert(*id) != *id {
+                return Err(format!(
+                    "{} gave a material of {} a second id",
+                    entry.here.name, key.key_id
+                ));
+            }
+
             let is_rewrap = matches!(entry.proposal.command, Command::RewrapSecrets(_));
             if let Some(Row::Material(before)) = &change.before
                 && !(before.sequence == material.sequence
