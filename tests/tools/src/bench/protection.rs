@@ -105,6 +105,10 @@ pub(super) async fn wait_for_copies(cluster: &Cluster, owner: &NodeName) -> anyh
             .health
             .context("no health")?
             .unprotected_keys;
+        if !gaps.is_empty() {
+            // Frequent status calls would take processor time from the replication that is being timed.
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
         ensure!(gaps.is_empty(), "{gaps:?}");
         Ok(())
     })
