@@ -195,15 +195,15 @@ impl State {
     }
 }
 
-/// Finds a copy to release. After a failover, a copy must first follow this primary, even if its site is lost.
+/// Finds a copy to release. After any loss or restore, a copy must first follow this primary, even if its site is lost.
 /// It would otherwise claim the key again, or be erased with revocations that it has not delivered.
 fn unwanted_copy<'a>(state: &State, key: &'a Key) -> Option<&'a RegionName> {
     let copy = key.multi_region.as_deref()?;
-    let has_failed_over = copy.epoch.generation() > 0 && state.has_level(MANAGEMENT_LEVEL);
+    let has_seen_loss = state.generation() > 0 && state.has_level(MANAGEMENT_LEVEL);
 
     for (region, replica) in copy.replicas.iter() {
         let is_behind = replica.acknowledged.is_none() && replica.creation.is_none();
-        let is_awaited = has_failed_over && is_behind && state.is_member(region);
+        let is_awaited = has_seen_loss && is_behind && state.is_member(region);
         if is_unwanted(state, key, region) && !is_awaited {
             return Some(region);
         }
