@@ -121,6 +121,7 @@ fn level_of_record<M>(body: &ShipmentBody<M>) -> u32 {
                 .max(if begins_disabled { LOST_COPIES_LEVEL } else { 0 })
         }
         ShipmentBody::Claim(claim) if claim.unconfirmed => READMISSION_LEVEL,
+        ShipmentBody::Abandoned(notice) if !notice.disables.is_empty() => KEPT_REVOCATIONS_LEVEL,
         ShipmentBody::Abandoned(notice) if !notice.materials.is_empty() => PROTECTION_LEVEL,
         ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
         _ => 0,

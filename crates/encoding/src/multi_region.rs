@@ -37,7 +37,7 @@ messages! {
     ReplicaCreation => ReplicaCreation { principal, description, policy, tags, disabled };
     HandoverProof => HandoverProof { from, to, signature };
     Claim => Claim { resolution, incarnation, stamp, materials, proofs, takes_role, replicas, possession, unconfirmed };
-    Abandonment => Abandonment { incarnation, stamp, proofs, materials };
+    Abandonment => Abandonment { incarnation, stamp, proofs, materials, disables };
     Possession => Possession { material_id, tag };
     KnownMaterial => KnownMaterial { material_id, rotation_date, rotation_kind };
 }

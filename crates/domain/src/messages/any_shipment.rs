@@ -63,6 +63,7 @@ impl<M> AnyShipment<M> {
 
         match self {
             Self::Key(shipment) => match &shipment.body {
+                ShipmentBody::Abandoned(notice) if !notice.disables.is_empty() => KEPT_REVOCATIONS_LEVEL,
                 ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
                 ShipmentBody::MaterialsImported { terms, .. } if !terms.is_empty() => PROTECTED_IMPORTS_LEVEL,
                 ShipmentBody::Record { record, .. }

@@ -3,7 +3,8 @@
 
 use crate::State;
 use crate::feature_level::{
-    ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, LOST_COPIES_LEVEL, PROTECTED_IMPORTS_LEVEL,
+    ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, KEPT_REVOCATIONS_LEVEL, LOST_COPIES_LEVEL,
+    PROTECTED_IMPORTS_LEVEL,
 };
 use crate::model::history::Version;
 use crate::model::key::{KeyName, WrappedMaterial};
@@ -11,7 +12,7 @@ use crate::model::multi_region::{
     AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
     Shipment, ShipmentBody,
 };
-use crate::model::recovery::{Abandonment, Claim};
+use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::epoch_chain::{former_signer_of, signer_of};
 use crate::multi_region::keys::examine::examine;
@@ -72,11 +73,13 @@ pub fn receive<R: Reseal>(
                     "an abandonment notice needs feature level {ABANDONMENT_LEVEL} here"
                 )));
             }
-            let proofs = verified_suffix(state, region, &shipment.key, &notice.proofs, reseal);
-            ShipmentBody::Abandoned(Box::new(Abandonment {
-                proofs: proofs.to_vec(),
-                ..notice.as_ref().clone()
-            }))
+
+            let mut notice = notice.clone();
+            notice.proofs = verified_suffix(state, region, &shipment.key, &notice.proofs, reseal).to_vec();
+            if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
+                notice.disables.clear();
+            }
+            ShipmentBody::Abandoned(notice)
         }
         ShipmentBody::Claim(claim) => {
             // A proof of possession is bound to the claim's resolution. If this region adopted that

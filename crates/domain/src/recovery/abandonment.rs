@@ -42,12 +42,17 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
         Some(held) if !key.key_id.is_multi_region() => used_materials(state, held).collect(),
         _ => Vec::new(),
     };
+    let disables = match state.key(key).and_then(|held| held.link()) {
+        Some(link) if link.owner.is_some() && state.shares_grants_with(peer) => link.disables.clone(),
+        _ => Vec::new(),
+    };
 
     Some(ShipmentBody::Abandoned(Box::new(Abandonment {
         incarnation: *incarnation,
         stamp,
         proofs: proofs.clone(),
         materials,
+        disables,
     })))
 }
 

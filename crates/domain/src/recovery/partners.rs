@@ -68,10 +68,14 @@ impl State {
             .is_some_and(|known| lacks_any(self, known, reported))
     }
 
-    /// Returns `None` unless the key is linked here and has a copy in `partner`.
+    /// Returns `None` unless the key is linked here and has a copy in `partner`. A released copy of a protected key
+    /// counts until it is erased.
     fn disables_of(&self, name: &KeyName, partner: &RegionName) -> Option<&[SharedDisable]> {
         let key = self.key(name)?;
-        is_known_to_hold(key.multi_region.as_deref()?, partner).then_some(&key.link_in_force()?.disables)
+        let copy = key.multi_region.as_deref()?;
+
+        let is_released = key.owner().is_some() && copy.abandoned.contains_key(partner);
+        (is_known_to_hold(copy, partner) || is_released).then_some(&key.link_in_force()?.disables)
     }
 
     /// Whether a failover has left keys or identities here that do not follow `partner` yet. This region refuses

@@ -2,10 +2,11 @@
 //! that it has deleted the key or holds every used material. A key that the owner merely lacks is given back to it.
 //! After the owner's dismissal, its successor takes its place. Its notices may arrive after the owner was recreated.
 
-use crate::feature_level::MANAGEMENT_LEVEL;
+use crate::feature_level::{KEPT_REVOCATIONS_LEVEL, MANAGEMENT_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Tombstone};
 use crate::model::recovery::Abandonment;
+use crate::multi_region::keys::disables::lacks_any;
 use crate::multi_region::keys::epoch_chain::links;
 use crate::multi_region::keys::incoming::refused;
 use crate::multi_region::keys::tombstones::put_tombstone;
@@ -50,20 +51,41 @@ pub(crate) fn accept_release(
             return AcceptOutcome::Stale { stamp: copy.stamp() };
         }
         if notice.incarnation != Incarnation::ALL
-            && used_materials(state, held).any(|id| !notice.materials.contains(&id))
+            && let Some(reason) = reason_to_keep(state, from, held, copy, notice)
         {
-            return refused("this region has key material that the owner must receive first");
-        }
-        if notice.incarnation != Incarnation::ALL && state.queued_grants(from, held.name).next().is_some() {
-            return refused("this region has changes to grants, which the owner must learn of first");
-        }
-        if notice.incarnation != Incarnation::ALL && owes_import_report(state, held, copy, from) {
-            return refused("this region may have deleted key material, which the owner must learn of first");
+            return refused(reason);
         }
         erase(state, held, Some(notice), changes);
     }
     AcceptOutcome::Gone {
         incarnation: notice.incarnation,
+    }
+}
+
+/// Returns what the owner, which keeps the key, must receive before this copy may be erased.
+fn reason_to_keep(
+    state: &State,
+    from: &RegionName,
+    held: &Key,
+    copy: &MultiRegion,
+    notice: &Abandonment,
+) -> Option<&'static str> {
+    let has_unknown_disable = held
+        .link()
+        .is_some_and(|link| link.is_disable_pending && lacks_any(state, &notice.disables, &link.disables));
+
+    if used_materials(state, held).any(|id| !notice.materials.contains(&id)) {
+        Some("this region has key material that the owner must receive first")
+    } else if state.queued_grants(from, held.name).next().is_some() {
+        Some("this region has changes to grants, which the owner must learn of first")
+    } else if owes_import_report(state, held, copy, from) {
+        Some("this region may have deleted key material, which the owner must learn of first")
+    } else if has_unknown_disable && state.has_level(KEPT_REVOCATIONS_LEVEL) {
+        Some(
+            "this region has disabled the key, which the owner must learn of first, as a stand-in partner at level 14",
+        )
+    } else {
+        None
     }
 }
 

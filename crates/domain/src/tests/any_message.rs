@@ -231,6 +231,7 @@ fn deletion_notices() -> impl Strategy<Value = Command> {
                     stamp,
                     proofs,
                     materials: Vec::new(),
+                    disables: Vec::new(),
                 })),
             },
         }))

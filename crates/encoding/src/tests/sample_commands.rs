@@ -53,7 +53,7 @@ sampled! {
     SettleLoss { keys }
     ExcludeReplicas { region, keys }
     AbandonReplicas { region, keys }
-    Abandonment { incarnation, stamp, proofs, materials }
+    Abandonment { incarnation, stamp, proofs, materials, disables }
     SettleAside { key, adopts, incarnations }
     RemakeReplicas { region, keys, incarnation, as_primary }
     JoinCouncil { resolutions }

@@ -1,6 +1,6 @@
 //! The shipments that only recovery sends.
 
-use crate::model::multi_region::{HandoverProof, Possession, RecordStamp};
+use crate::model::multi_region::{HandoverProof, Possession, RecordStamp, SharedDisable};
 use crate::vocabulary::{Incarnation, MaterialId, RegionName};
 use std::collections::BTreeMap;
 
@@ -43,4 +43,6 @@ pub struct Abandonment {
     pub proofs: Vec<HandoverProof>,
     /// The materials that the owner of a protected key holds, except a pending import that was never used.
     pub materials: Vec<MaterialId>,
+    /// Each region's newest disable of a protected key that its owner knows.
+    pub disables: Vec<SharedDisable>,
 }

@@ -418,6 +418,7 @@ impl Scene {
             stamp: self.peer_record.stamp.clone(),
             proofs: Vec::new(),
             materials: Vec::new(),
+            disables: Vec::new(),
         };
         change(&mut notice);
         self.accept(ShipmentBody::Abandoned(Box::new(notice)))

@@ -219,6 +219,32 @@ fn protection_can_be_turned_off_and_on() {
 }
 
 #[test]
+fn released_partner_delivers_its_disable_first() {
+    for is_declared_lost in [false, true] {
+        let (mut world, key, _) = protected();
+        world.regions[1].cut_off = true;
+        world.propose_now(1, Command::DisableKey(key)).unwrap();
+        if is_declared_lost {
+            promote(&mut world, 1, [0, 2]);
+        }
+        world.protect(0, false).unwrap();
+        run_rounds(&mut world);
+
+        // The notice arrives before the owner has fetched the disable.
+        world.heal(NetworkQuality::RELIABLE);
+        world.now_ms += DAY_MS;
+        world.deliver_due(0, 1);
+        assert_eq!(
+            states(&world, &key),
+            [Some(KeyState::Enabled), Some(KeyState::Disabled)]
+        );
+
+        world.converge();
+        assert_eq!(states(&world, &key), [Some(KeyState::Disabled), None]);
+    }
+}
+
+#[test]
 fn protected_keys_keep_the_invariants_and_converge() {
     run_seeds(run_randomly);
 }

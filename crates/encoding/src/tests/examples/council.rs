@@ -183,6 +183,7 @@ fn abandonment() -> Shipment<WrappedMaterial> {
         stamp: stamp(),
         proofs: vec![proof()],
         materials: Vec::new(),
+        disables: Vec::new(),
     };
     Shipment {
         body: ShipmentBody::Abandoned(Box::new(notice)),
