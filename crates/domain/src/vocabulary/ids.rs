@@ -188,8 +188,8 @@ macro_rules! random_id {
 }
 
 random_id!(
-    /// The id of one key material, as AWS KMS shows it: 64 hexadecimal digits. It is random, not
-    /// derived from the material.
+    /// The id of one key material, as AWS KMS shows it: 64 hexadecimal digits. It is random, except that
+    /// the id of a symmetric single-Region key's imported material is a keyed hash of its bytes.
     MaterialId, 32, "a key material id must be 64 hexadecimal digits"
 );
 random_id!(

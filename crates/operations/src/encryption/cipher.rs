@@ -135,8 +135,8 @@ fn symmetric_decryption_key(
     let header = symmetric::CiphertextHeader::parse(request.ciphertext).ok();
     let key = match (named, header) {
         (Some(key), Some(header)) if key.name().key_id != header.key_id => {
-            // Material ids are random, so if the named key has this material, the key id in the header is
-            // corrupt.
+            // No two keys share a material id, so if the named key has this material, the key id in the
+            // header is corrupt.
             return Err(match key.state().material(&key.name(), &header.material_id) {
                 Some(_) => KmsError::InvalidCiphertext.into(),
                 None => KmsError::IncorrectKey.into(),
