@@ -117,7 +117,7 @@ pub(crate) fn follow_import(
 }
 
 /// Updates the rotation date and kind of stored materials, which may have arrived before they became current.
-/// A protected key's imported material never loses its date, on which [`Key::has_used`] depends.
+/// A protected key's pending import keeps its date, on which [`Key::has_used`] depends.
 pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName, view: &RecordView<'_>) {
     let record = view.record;
     let current = record.current_material.map(|material_id| KnownMaterial {
@@ -125,12 +125,13 @@ pub(super) fn date_materials(state: &State, changes: &mut Changes, key: &KeyName
         rotation_date: record.current_rotation_date,
         rotation_kind: record.current_rotation_kind,
     });
+    let pending = record.import.as_ref().and_then(|import| import.pending);
+
     for known in view.known_materials.iter().chain(&current) {
         let Some(held) = material_after(state, changes, key, &known.material_id) else {
             continue;
         };
-        let is_protected_import = record.import.is_some() && record.owner().is_some();
-        if is_protected_import && known.rotation_date.is_none() {
+        if pending == Some(known.material_id) && record.owner().is_some() && known.rotation_date.is_none() {
             continue;
         }
 

@@ -494,6 +494,32 @@ fn released_partner_delivers_a_first_import_of_its_own() {
 }
 
 #[test]
+fn first_import_of_the_primary_has_no_rotation_date_at_any_site() {
+    let (mut world, key) = two_sites();
+    world.regions[PARTNER].cut_off = true;
+    import(&mut world, OWNER, key, NEXT_SECRET, None).unwrap();
+    let material_id = current_material(&world, OWNER, key);
+
+    take_over_alone(&mut world, PARTNER);
+    import(&mut world, PARTNER, key, SECRET, None).unwrap();
+    import(&mut world, PARTNER, key, NEXT_SECRET, None).unwrap();
+    world
+        .propose_now(PARTNER, Command::RotateToImportedMaterial(key))
+        .unwrap();
+
+    // The owner's second resolution ends the epoch that the partner has taken.
+    take_over_alone(&mut world, OWNER);
+    take_over_alone(&mut world, OWNER);
+    world.settle_for(OWNER);
+    bring_back(&mut world);
+
+    for here in [OWNER, PARTNER] {
+        let material = world.regions[here].state.material(&key, &material_id).unwrap();
+        assert_eq!(material.rotation_date, None);
+    }
+}
+
+#[test]
 fn released_orphan_delivers_its_deletion_first() {
     let (mut world, key) = two_sites();
     import(&mut world, OWNER, key, SECRET, None).unwrap();
