@@ -58,7 +58,16 @@ impl AnyReceipt {
             .multi_region
             .as_deref()
             .is_some_and(|copy| is_known_to_hold(copy, &peer.name));
-        !is_known && verified_possession(state, region, peer, &key.name, possession, reseal).is_none()
+
+        // The owner would give its partner a copy anyway. One from before the first import can prove nothing.
+        let is_partner = key.owner() == Some(&region.name)
+            && state
+                .partners_of(key.name.account)
+                .is_some_and(|partners| partners.contains(&peer.name));
+
+        !is_known
+            && !is_partner
+            && verified_possession(state, region, peer, &key.name, possession, reseal).is_none()
     }
 
     /// This region's copy of the key whose materials the receipt asks for.

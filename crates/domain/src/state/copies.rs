@@ -1,7 +1,7 @@
 //! Queries about this region's copy of a multi-Region key.
 
 use super::State;
-use crate::feature_level::{DELETION_NOTICES_LEVEL, REFORM_COUNCIL_LEVEL};
+use crate::feature_level::{DELETION_NOTICES_LEVEL, PROTECTED_IMPORTS_LEVEL, REFORM_COUNCIL_LEVEL};
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::FailoverProgress;
@@ -87,8 +87,14 @@ pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordS
         let loss = state.ended_by(&known.epoch);
         loss.is_some_and(|loss| held.epoch.generation() < loss) && state.ended_by(&held.epoch).is_some()
     };
-    let is_before =
-        |known: &RecordStamp| known < held && (known.epoch == held.epoch || is_before_loss(known));
+
+    // A key that a restored owner has converted again has the counter 0, whichever losses came before.
+    let is_converted_again =
+        |known: &RecordStamp| known.epoch.counter == 0 && state.has_level(PROTECTED_IMPORTS_LEVEL);
+
+    let is_before = |known: &RecordStamp| {
+        known < held && (known.epoch == held.epoch || is_before_loss(known) || is_converted_again(known))
+    };
     state.has_level(REFORM_COUNCIL_LEVEL) && copy.takeovers.iter().any(|takeover| is_before(&takeover.stamp))
 }
 

@@ -393,7 +393,18 @@ fn is_confirmed_by(state: &State, view: &RecordView<'_>, key: &Key, copy: &Multi
     let same_primary = view.is_reported() && view.record.stamp.epoch.region == copy.epoch.region;
     let is_same_history = key.current_material.is_none() && same_primary;
     let is_believed = key.is_protected_import() && believes_without_proof(state, key, view.from);
-    copy.unconfirmed && (view.has_copy || is_same_history || is_believed)
+    (copy.unconfirmed && (view.has_copy || is_same_history || is_believed))
+        || (view.has_copy && is_discarded_after_restore(state, key, copy))
+}
+
+/// Whether this restored copy of a protected key awaits its deletion without a primary. One partner's report of a deletion
+/// causes that, although another may have taken the key over.
+fn is_discarded_after_restore(state: &State, key: &Key, copy: &MultiRegion) -> bool {
+    let is_restored = state.region().is_some_and(|own| {
+        key.owner() == Some(&own.name) && state.may_be_restored_since(&own.name, &copy.epoch)
+    });
+
+    is_restored && key.deletion.is_some() && state.is_orphan(copy) && state.has_level(MANAGEMENT_LEVEL)
 }
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {

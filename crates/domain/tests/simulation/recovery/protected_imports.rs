@@ -2,9 +2,10 @@
 
 use super::failover::{promote, run_rounds};
 use super::protected_keys::{
-    assert_protected, fail_back, installation, pass_a_month, recreate, restore, run_randomly_with, run_seeds,
-    states,
+    assert_protected, fail_back, installation, pass_a_month, recreate, restore, run_randomly_with, run_seed,
+    run_seeds, states,
 };
+use super::site_changes::Coverage;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use kms_domain::KeyState::{Disabled, Enabled, PendingImport};
@@ -605,6 +606,15 @@ fn owner_takes_used_material_that_it_knew_only_as_pending() {
 #[test]
 fn imported_keys_keep_the_invariants_and_converge() {
     run_seeds(|world| run_randomly_with(world, change_imports));
+}
+
+/// These seeds restore a site at rare moments, which the default seeds do not reach.
+#[test]
+fn restored_site_converges_in_rare_orders() {
+    for seed in [921, 3_854, 3_886, 4_261] {
+        let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
+        run_seed(seed, &mut workload, &mut Coverage::default());
+    }
 }
 
 /// Creates an imported key in `here`, for itself or for another region, or else imports, deletes or rotates material.

@@ -286,47 +286,51 @@ fn delete_and_recover(world: &mut World) -> usize {
     recoveries
 }
 
-/// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
 pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
     let mut coverage = Coverage::default();
     for seed in seeds() {
-        let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
-        let mut world = installation(seed, regions, witness);
-        world.allows_split_brain = regions == 2;
-        let restored = world.prng.below(regions);
-        let mut backups = Vec::new();
-        for _ in 0..4 {
-            backups.push(world.regions[restored].state.clone());
-            workload(&mut world);
-        }
-        if !world.allows_split_brain && world.prng.chance(30) {
-            partition_a_site(&mut world, &mut coverage);
-        }
-
-        if world.allows_split_brain {
-            world.heal(NetworkQuality::RELIABLE);
-            world.settle_split_brain();
-        } else if witness != Some(restored) && world.prng.chance(35) {
-            replace_site(&mut world, restored, &mut workload, &mut coverage);
-            workload(&mut world);
-        } else if world.prng.chance(70) {
-            if world.prng.chance(20) {
-                recreate(&mut world, restored);
-            } else {
-                let backup = world.prng.pick(&backups).unwrap();
-                restore(&mut world, restored, backup);
-            }
-            (0..2).for_each(|_| workload(&mut world));
-        }
-        world.recover_and_converge(&[restored]);
-        for here in world.sites() {
-            world.protect(here, true).unwrap();
-        }
-        fail_back(&mut world);
-        pass_a_month(&mut world);
-        assert_protected(&world);
+        run_seed(seed, &mut workload, &mut coverage);
     }
     coverage.assert_complete(seeds().len());
+}
+
+/// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
+pub(super) fn run_seed(seed: u64, workload: &mut impl FnMut(&mut World), coverage: &mut Coverage) {
+    let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
+    let mut world = installation(seed, regions, witness);
+    world.allows_split_brain = regions == 2;
+    let restored = world.prng.below(regions);
+    let mut backups = Vec::new();
+    for _ in 0..4 {
+        backups.push(world.regions[restored].state.clone());
+        workload(&mut world);
+    }
+    if !world.allows_split_brain && world.prng.chance(30) {
+        partition_a_site(&mut world, coverage);
+    }
+
+    if world.allows_split_brain {
+        world.heal(NetworkQuality::RELIABLE);
+        world.settle_split_brain();
+    } else if witness != Some(restored) && world.prng.chance(35) {
+        replace_site(&mut world, restored, workload, coverage);
+        workload(&mut world);
+    } else if world.prng.chance(70) {
+        if world.prng.chance(20) {
+            recreate(&mut world, restored);
+        } else {
+            let backup = world.prng.pick(&backups).unwrap();
+            restore(&mut world, restored, backup);
+        }
+        (0..2).for_each(|_| workload(&mut world));
+    }
+    world.recover_and_converge(&[restored]);
+    for here in world.sites() {
+        world.protect(here, true).unwrap();
+    }
+    fail_back(&mut world);
+    pass_a_month(&mut world);
+    assert_protected(&world);
 }
 
 fn run_randomly(world: &mut World) {
