@@ -59,8 +59,9 @@ impl AnyReceipt {
             .as_deref()
             .is_some_and(|copy| is_known_to_hold(copy, &peer.name));
 
-        // The owner would give its partner a copy anyway. One from before the first import can prove nothing.
-        let is_partner = key.owner() == Some(&region.name)
+        // A partner's copy from before the first import can prove nothing. It receives only commitments, too.
+        let is_partner = key.is_protected_import()
+            && key.owner() == Some(&region.name)
             && state
                 .partners_of(key.name.account)
                 .is_some_and(|partners| partners.contains(&peer.name));

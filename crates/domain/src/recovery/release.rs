@@ -82,7 +82,8 @@ fn reason_to_keep(
         Some("this region may have deleted key material, which the owner must learn of first")
     } else if has_unknown_disable && state.has_level(KEPT_REVOCATIONS_LEVEL) {
         Some(
-            "this region has disabled the key, which the owner must learn of first, as a stand-in partner at level 14",
+            "this region has disabled the key, which the owner must learn of first; \
+             both regions need feature level 14, and must list each other in [stand_in]",
         )
     } else {
         None

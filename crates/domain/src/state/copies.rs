@@ -88,7 +88,7 @@ pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordS
         loss.is_some_and(|loss| held.epoch.generation() < loss) && state.ended_by(&held.epoch).is_some()
     };
 
-    // A key that a restored owner has converted again has the counter 0, whichever losses came before.
+    // A key that a restored owner has converted again has the counter 0. Every other record is newer.
     let is_converted_again =
         |known: &RecordStamp| known.epoch.counter == 0 && state.has_level(PROTECTED_IMPORTS_LEVEL);
 

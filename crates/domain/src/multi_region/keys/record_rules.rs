@@ -397,14 +397,14 @@ fn is_confirmed_by(state: &State, view: &RecordView<'_>, key: &Key, copy: &Multi
         || (view.has_copy && is_discarded_after_restore(state, key, copy))
 }
 
-/// Whether this restored copy of a protected key awaits its deletion without a primary. One partner's report of a deletion
-/// causes that, although another may have taken the key over.
+/// Whether the restored owner of a protected key has discarded its copy, because a partner reported the
+/// key as deleted. Another partner may have taken the key over nonetheless.
 fn is_discarded_after_restore(state: &State, key: &Key, copy: &MultiRegion) -> bool {
     let is_restored = state.region().is_some_and(|own| {
         key.owner() == Some(&own.name) && state.may_be_restored_since(&own.name, &copy.epoch)
     });
 
-    is_restored && key.deletion.is_some() && state.is_orphan(copy) && state.has_level(MANAGEMENT_LEVEL)
+    is_restored && key.was_destroyed() && state.is_orphan(copy) && state.has_level(MANAGEMENT_LEVEL)
 }
 
 fn has_ended(state: &State, view: &RecordView<'_>) -> bool {
