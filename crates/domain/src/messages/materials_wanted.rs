@@ -11,6 +11,7 @@ use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Possession};
 use crate::model::rows::PeerRegion;
 use crate::multi_region::keys::outgoing::possession_of;
+use crate::multi_region::keys::protection::is_account_partner;
 use crate::multi_region::peer_crypto::{PossessionContext, Reseal};
 use crate::state::copies::is_known_to_hold;
 use crate::vocabulary::KeyOrigin;
@@ -62,9 +63,7 @@ impl AnyReceipt {
         // A partner's copy from before the first import can prove nothing. It receives only commitments, too.
         let is_partner = key.is_protected_import()
             && key.owner() == Some(&region.name)
-            && state
-                .partners_of(key.name.account)
-                .is_some_and(|partners| partners.contains(&peer.name));
+            && is_account_partner(state, key, &peer.name);
 
         !is_known
             && !is_partner

@@ -48,10 +48,14 @@ pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
 /// Whether a restored key from before its first import believes that `sender` has a copy, although it has no material with
 /// which to verify a proof. The sender could plant material, so this applies only while the site catches up, or to a partner.
 pub(crate) fn believes_without_proof(state: &State, key: &Key, sender: &RegionName) -> bool {
-    let is_partner = state
+    lacks_material(state, key) && (is_account_partner(state, key, sender) || state.check_fence().is_err())
+}
+
+/// Whether this site lists `region` as a partner of the key's account.
+pub(crate) fn is_account_partner(state: &State, key: &Key, region: &RegionName) -> bool {
+    state
         .partners_of(key.name.account)
-        .is_some_and(|partners| partners.contains(sender));
-    lacks_material(state, key) && (is_partner || state.check_fence().is_err())
+        .is_some_and(|partners| partners.contains(region))
 }
 
 /// Turns a key that [`may_have_copies`] into a restored primary that is older than any other copy. Its claim then
