@@ -22,7 +22,7 @@ pub enum Cause {
 }
 
 impl OperationError {
-    /// Returns the error that tells an operator how far the work of a long call is.
+    /// Returns the error that reports the progress of a long call to an operator.
     pub fn in_progress(progress: String) -> Self {
         Self::Caused(KmsError::DependencyTimeout(progress), Cause::InProgress)
     }

@@ -38,8 +38,8 @@ struct State {
     mode: Mode,
     queue: VecDeque<ImageBatch>,
     queue_bytes: usize,
-    /// What a rebuild has written, until the changes that waited for it are written too. The queue may exceed its
-    /// limit by this much, or a large image could never be rebuilt under load.
+    /// The bytes that a rebuild has written. Until the changes that waited for the rebuild are written too, the
+    /// queue may exceed its limit by this much. Otherwise, a large image could never be rebuilt under load.
     rebuilt_bytes: usize,
     rebuild: Option<(ImageRows, ImageMeta)>,
     /// Incremented whenever the queue is reset, so that the writer can recognize work from before the reset.
