@@ -5,7 +5,7 @@ use crate::continuous_backup::in_bucket;
 use crate::s3::{BUCKET, S3Server};
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -75,6 +75,12 @@ impl Shared {
 
         let is_cold = written_at? < rules.cold_before?;
         (request.method == Method::GET && is_cold).then_some((403, "InvalidObjectState"))
+    }
+
+    /// Records the time of an upload, and returns whether its object is new.
+    fn record_upload(&self, path: &str) -> bool {
+        let mut written = self.written.lock().unwrap();
+        written.insert(path.to_owned(), Instant::now()).is_none()
     }
 
     fn without_new_objects(&self, listing: &str) -> String {
@@ -169,18 +175,11 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
             .body(format!("<Error><Code>{code}</Code></Error>").into())?);
     }
 
-    if head.method == Method::PUT {
-        let path = head.uri.path().to_owned();
-        shared.written.lock().unwrap().insert(path, Instant::now());
-    }
+    // The task outlives a client that gives up, so that the record of its upload is corrected.
+    let request = Request::from_parts(head, Full::new(sent.clone()));
+    let response = tokio::spawn(send_and_record(Arc::clone(&shared), request)).await??;
 
-    let socket = TokioIo::new(TcpStream::connect(&shared.server).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
-    tokio::spawn(connection);
-    let (mut head, body) = sender
-        .send_request(Request::from_parts(head, Full::new(sent.clone())))
-        .await?
-        .into_parts();
+    let (mut head, body) = response.into_parts();
     let mut received = body.collect().await?.to_bytes();
     if is_listing {
         received = shared.without_new_objects(str::from_utf8(&received)?).into();
@@ -193,4 +192,29 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
     traffic.writes += u64::from(!is_read && !is_listing);
     traffic.bytes += (sent.len() + received.len()) as u64;
     Ok(Response::from_parts(head, received.into()))
+}
+
+async fn send_and_record(
+    shared: Arc<Shared>,
+    request: Request<Full<Bytes>>,
+) -> anyhow::Result<Response<Incoming>> {
+    // An upload is recorded in advance, so that no listing shows its object too early.
+    let path = request.uri().path().to_owned();
+    let is_new_object = request.method() == Method::PUT && shared.record_upload(&path);
+    let response = send(&shared.server, request).await;
+
+    // The server fails an upload now and then, which a write-once bucket allows to be repeated.
+    let status = response.as_ref().map(Response::status);
+    let exists = status.is_ok_and(|status| status.is_success() || status == StatusCode::PRECONDITION_FAILED);
+    if is_new_object && !exists {
+        shared.written.lock().unwrap().remove(&path);
+    }
+    response
+}
+
+async fn send(server: &str, request: Request<Full<Bytes>>) -> anyhow::Result<Response<Incoming>> {
+    let socket = TokioIo::new(TcpStream::connect(server).await?);
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
 }

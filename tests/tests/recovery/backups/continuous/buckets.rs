@@ -3,7 +3,7 @@
 use super::histories::restore_copy;
 use super::{LOST, Scene, lose_all_disks, offline, reported, start_restored};
 use anyhow::ensure;
-use kms_harness::calls::{SETTLED, any_kms, create_key};
+use kms_harness::calls::{SETTLED, any_kms, create_key, log_lines};
 use kms_harness::continuous_backup::{configure, wait_until_covered, wait_until_proved};
 use kms_harness::documented_commands::fenced_blocks;
 use kms_harness::interop::python;
@@ -90,6 +90,7 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
         .replace("[backup]", "server_side_encryption = 'AES256'\n[backup]")
         + AUDIT;
     let mut scene = scene.start().await?;
+    use_audited_key(&mut scene).await?;
     assert_eq!(names(&server, LOG_FOLDER).await?, ["owner"]);
 
     let move_to_cold_storage = || {
@@ -116,6 +117,32 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
     scene.restores().await?;
     assert_eq!(names(&server, LOG_FOLDER).await?, ["owner", "owner-1", "owner-2"]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn failed_upload_to_a_write_once_bucket_is_repeated() -> anyhow::Result<()> {
+    let Some((mut scene, proxy, mut server)) = plan("failed-upload", 1).await? else {
+        return Ok(());
+    };
+    scene.sections += AUDIT;
+    proxy.change_rules(|rules| rules.is_write_once = true);
+    let mut scene = scene.start().await?;
+    use_audited_key(&mut scene).await?;
+
+    server.stop()?;
+    create_key(&mut any_kms(&scene.cluster, LOST)?, false).await?;
+    let node = &scene.cluster.nodes()[0];
+    until("an upload to fail", SETTLED, || async {
+        let failures = log_lines(&scene.cluster, node, "cannot write s3://concord/audit")?;
+        ensure!(!failures.is_empty(), "no upload has failed");
+        Ok(())
+    })
+    .await?;
+
+    server.restart().await?;
+    use_audited_key(&mut scene).await?;
+    scene.restores().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
