@@ -451,6 +451,12 @@ async fn recreate(mut sites: Sites, count: usize) -> anyhow::Result<()> {
 
     // The site has the callers' access keys before its admission, but must not look like an empty region.
     sites.prints(&format!("-c {LOST} accounts list"), ACCOUNT).await?;
+    sites
+        .prints(
+            &format!("-c {LOST} access-keys list"),
+            sites.caller.access_key_id(),
+        )
+        .await?;
     for (operation, request) in [
         ("ListKeys", json!({})),
         ("CreateKey", json!({})),
