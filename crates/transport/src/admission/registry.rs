@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// One slot in this many serves HTTP callers in turn, so that a listener that is full of pooled connections
 /// still answers everyone. Each turn costs a handshake, so a larger share would lower the rate of a full node.
-const ROTATING_ONE_IN: usize = 32;
+const ROTATING_ONE_IN: usize = 100;
 
 /// A listener that can hold no more connections divides the grace by this. Otherwise, clients that send one byte
 /// and stall could fill it, and have every new connection refused.

@@ -228,9 +228,9 @@ fn slow_body_uses_up_the_grace_but_a_slow_handler_does_not() {
 
 #[test]
 fn caller_must_leave_when_only_rotating_slots_are_free() {
-    let mut node = Node::new(64, 1);
-    let callers: Vec<_> = (0..64).map(|_| node.caller()).collect();
-    assert_eq!(callers.iter().filter(|(_, may_stay)| *may_stay).count(), 62);
+    let mut node = Node::new(200, 1);
+    let callers: Vec<_> = (0..200).map(|_| node.caller()).collect();
+    assert_eq!(callers.iter().filter(|(_, may_stay)| *may_stay).count(), 198);
 
     // The last two close gracefully, so nobody is evicted.
     node.enqueue();
