@@ -1,9 +1,9 @@
 //! The byte format of a backup.
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kms_crypto::Fields;
 use kms_crypto::wrap::{BackupId, RootKey, RootKeyId};
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use crate::SegmentHead;
 
@@ -116,18 +116,18 @@ pub(crate) struct Tail {
 }
 
 pub(crate) fn check_of(id: &[u8], number: u64, kind: Kind, body: &[u8]) -> [u8; CHECK_BYTES] {
-    let mut hasher = Sha256::new();
+    let mut hasher = Context::new(&SHA256);
     hasher.update(id);
-    hasher.update(number.to_be_bytes());
-    hasher.update([kind as u8]);
+    hasher.update(&number.to_be_bytes());
+    hasher.update(&[kind as u8]);
     hasher.update(body);
-    let digest: [u8; 32] = hasher.finalize().into();
+
     let mut check = [0; CHECK_BYTES];
-    check.copy_from_slice(&digest[..CHECK_BYTES]);
+    check.copy_from_slice(&hasher.finish().as_ref()[..CHECK_BYTES]);
     check
 }
 
 /// Returns the fields that the region signs. `digest` covers the whole file up to the tail.
-pub(crate) fn signed_fields(id: &BackupId, rows: u64, digest: &[u8; 32]) -> Fields {
+pub(crate) fn signed_fields(id: &BackupId, rows: u64, digest: &[u8]) -> Fields {
     Fields::new(SIGNED_LABEL).bytes(id).number(rows).bytes(digest)
 }

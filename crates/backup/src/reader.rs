@@ -2,11 +2,11 @@
 
 use std::io::{self, Read};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kms_crypto::SecretBytes;
 use kms_crypto::region::{RegionVerifyingKey, Signature};
 use kms_crypto::wrap::{BackupId, BackupKey};
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use crate::format::{
     CHECK_BYTES, FORMAT_VERSION, FRAME_BYTES_MAX, FRAME_HEADER_BYTES, Head, Kind, MAGIC, SEGMENT_MAGIC, Tail,
@@ -93,7 +93,7 @@ pub struct Reader<R> {
     id: BackupId,
     next: u64,
     offset: u64,
-    digest: Sha256,
+    digest: Context,
     rows: u64,
     ended: bool,
 }
@@ -137,11 +137,11 @@ impl<R: Read> Reader<R> {
             id: [0; 16],
             next: 0,
             offset: preamble.len() as u64,
-            digest: Sha256::new(),
+            digest: Context::new(&SHA256),
             rows: 0,
             ended: false,
         };
-        reader.digest.update(preamble);
+        reader.digest.update(&preamble);
 
         let damaged = reader.damaged();
         let (kind, check, body) = reader.frame()?;
@@ -191,7 +191,7 @@ impl<R: Read> Reader<R> {
 
         let number = self.next;
         let damaged = self.damaged();
-        let digest = self.digest.clone().finalize().into();
+        let digest = self.digest.clone().finish();
         let (kind, check, body) = self.frame()?;
         if check_of(&self.id, number, kind, &body) != check {
             return Err(damaged);
@@ -202,13 +202,13 @@ impl<R: Read> Reader<R> {
             Kind::Head => Err(damaged),
             Kind::Tail => {
                 let tail = Tail::decode(body.as_slice()).map_err(|_| damaged)?;
-                self.end(&tail, &digest)?;
+                self.end(&tail, digest.as_ref())?;
                 Ok(None)
             }
         }
     }
 
-    fn end(&mut self, tail: &Tail, digest: &[u8; 32]) -> Result<(), Damage> {
+    fn end(&mut self, tail: &Tail, digest: &[u8]) -> Result<(), Damage> {
         if self.file.read(&mut [0])? > 0 {
             return Err(Damage::Surplus(self.offset));
         }
@@ -260,7 +260,7 @@ impl<R: Read> Reader<R> {
             return Err(cut);
         }
 
-        self.digest.update(header);
+        self.digest.update(&header);
         self.digest.update(&body);
         self.next += 1;
         self.offset += (FRAME_HEADER_BYTES + length) as u64;

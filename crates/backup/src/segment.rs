@@ -6,9 +6,9 @@
 
 use std::io::Read;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use kms_crypto::wrap::BackupKey;
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use crate::{Damage, Reader, append_row, rows};
 
@@ -45,7 +45,7 @@ impl<'a> Entry<'a> {
 
     /// Returns the SHA-256 digest of the entry's row.
     pub fn digest(&self) -> Vec<u8> {
-        Sha256::digest(self.encode()).to_vec()
+        digest(&SHA256, &self.encode()).as_ref().to_vec()
     }
 
     fn encode(&self) -> Vec<u8> {

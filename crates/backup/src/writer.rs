@@ -1,10 +1,10 @@
 //! Produces a backup as a sequence of pieces. The caller writes them to the file in order.
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kms_crypto::Fields;
 use kms_crypto::region::Signature;
 use kms_crypto::wrap::BackupId;
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use crate::format::{FORMAT_VERSION, Head, Kind, Tail, check_of, signed_fields};
 
@@ -13,7 +13,7 @@ pub struct Writer {
     id: BackupId,
     next: u64,
     rows: u64,
-    digest: Sha256,
+    digest: Context,
 }
 
 impl Writer {
@@ -23,7 +23,7 @@ impl Writer {
             id,
             next: 0,
             rows: 0,
-            digest: Sha256::new(),
+            digest: Context::new(&SHA256),
         };
         let mut piece = [&head.magic()[..], &FORMAT_VERSION.to_be_bytes()].concat();
         writer.digest.update(&piece);
@@ -47,8 +47,8 @@ impl Writer {
     /// # Errors
     /// Returns the error of `sign`.
     pub fn end<E>(mut self, sign: impl FnOnce(&Fields) -> Result<Signature, E>) -> Result<Vec<u8>, E> {
-        let digest = self.digest.clone().finalize().into();
-        let signature = sign(&signed_fields(&self.id, self.rows, &digest))?;
+        let digest = self.digest.clone().finish();
+        let signature = sign(&signed_fields(&self.id, self.rows, digest.as_ref()))?;
         let tail = Tail {
             rows: self.rows,
             signature: signature.0.to_vec(),

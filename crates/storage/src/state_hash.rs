@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 use crate::error::StorageError;
 use crate::field;
@@ -56,14 +56,14 @@ impl StateHash {
 }
 
 fn row_hash(key: &[u8], value: &[u8]) -> [u64; LANES] {
-    let mut hasher = Sha256::new();
-    hasher.update(field::length(key));
+    let mut hasher = Context::new(&SHA256);
+    hasher.update(&field::length(key));
     hasher.update(key);
-    hasher.update(field::length(value));
+    hasher.update(&field::length(value));
     hasher.update(value);
-    let digest: [u8; 8 * LANES] = hasher.finalize().into();
+    let digest = hasher.finish();
     let mut lanes = [0; LANES];
-    for (lane, part) in lanes.iter_mut().zip(digest.as_chunks::<8>().0) {
+    for (lane, part) in lanes.iter_mut().zip(digest.as_ref().as_chunks::<8>().0) {
         *lane = u64::from_be_bytes(*part);
     }
     lanes
@@ -84,6 +84,7 @@ impl fmt::Debug for StateHash {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sha2::{Digest, Sha256};
 
     fn of(rows: &[(&str, &str)]) -> StateHash {
         let mut hash = StateHash::default();

@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use crate::disk::FolderOwner;
 use crate::disk_space::Reserve;
@@ -81,7 +81,7 @@ pub(super) fn aad(identity: &FolderOwner, kind: Kind, index: u64, number: u64) -
 
 fn checksum(body: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let mut first = [0; CHECKSUM_BYTES];
-    first.copy_from_slice(&Sha256::digest(body)[..CHECKSUM_BYTES]);
+    first.copy_from_slice(&digest(&SHA256, body).as_ref()[..CHECKSUM_BYTES]);
     first
 }
 

@@ -6,9 +6,9 @@ use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use super::check::Checks;
 use super::frame::{self, FRAME_HEADER_BYTES, Header, Kind, MAGIC, PREAMBLE_BYTES, Trailer};
@@ -36,7 +36,9 @@ pub struct SnapshotChunk {
 
 impl SnapshotChunk {
     pub(super) fn checksum_of(bytes: &[u8]) -> [u8; 32] {
-        Sha256::digest(bytes).into()
+        let mut checksum = [0; 32];
+        checksum.copy_from_slice(digest(&SHA256, bytes).as_ref());
+        checksum
     }
 }
 
