@@ -6,7 +6,7 @@ mod store;
 use std::fs::File;
 use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Subcommand;
 use kms_backup::{Checked, Damage, FRAME_BYTES_MAX, check};
@@ -21,6 +21,7 @@ use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::output_file::{cannot_write, start_large};
+use crate::progress::ProgressLines;
 use crate::session::Session;
 use crate::{json as message, output};
 
@@ -29,9 +30,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit for a node to store a backup or report progress. The node responds after two minutes at most.
 const STORE_TIMEOUT: Duration = Duration::from_secs(135);
-
-/// The time between two lines about a download.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Commands on backups.
 #[derive(Debug, Subcommand)]
@@ -139,15 +137,12 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
     let mut pieces = connection.stream_backup(2 * FRAME_BYTES_MAX).await?;
     let broken = |status| Failure::from_status(&status, "the node", "", Repeat::Reads);
     let mut bytes = 0;
-    let mut reported_at = Instant::now();
+    let mut progress = ProgressLines::start();
     while let Some(piece) = pieces.next().await.map_err(broken)? {
         writer.write_all(&piece.data).map_err(cannot_write(out))?;
 
         bytes += piece.data.len();
-        if reported_at.elapsed() >= REPORT_INTERVAL {
-            reported_at = Instant::now();
-            output::print_stderr(&format!("downloading the backup: {} MiB so far", bytes >> 20));
-        }
+        progress.report(&format!("downloading the backup: {} MiB so far", bytes >> 20));
     }
 
     let checked = check_file(file.temporary_path())?;
