@@ -16,12 +16,14 @@
 //!    authentication, all further time counts as waiting.
 //! 5. TLS handshakes take turns, so that heartbeats and calls do not wait behind all of them.
 
+mod descriptor;
 mod handshake;
 mod registry;
 mod socket;
 #[cfg(test)]
 mod tests;
 
+use descriptor::with_high_descriptor;
 use kms_platform::config::Limits;
 use registry::Registry;
 use socket::SharedStream;
@@ -99,10 +101,10 @@ impl Listener {
         capacity: Capacity,
         limits: &Limits,
     ) -> io::Result<Self> {
-        let socket = match address {
+        let socket = with_high_descriptor(match address {
             SocketAddr::V4(_) => TcpSocket::new_v4()?,
             SocketAddr::V6(_) => TcpSocket::new_v6()?,
-        };
+        });
         // A restarted node must not have to wait until its old connections have left TIME_WAIT.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;

@@ -1,4 +1,4 @@
-//! Applications keep working through the HAProxy configuration of `kmsctl setup`, over TLS.
+//! Applications with default settings keep working through the HAProxy configuration of `kmsctl setup`, over TLS.
 
 mod applications;
 mod caller;
@@ -21,9 +21,6 @@ const GUARANTEE: &str = "one endpoint";
 const WITHIN: Duration = Duration::from_secs(120);
 /// The profiles that `one_endpoint_account.py` writes.
 const CREDENTIALS: [&str; 3] = ["access-key", "role", "web-identity"];
-/// The setting that docs/guides/one-endpoint.md recommends. A killed node can fail one attempt on each of a client's two
-/// connections, and a third on a new one, because the kernel closes its listener last.
-const RECOMMENDED_ATTEMPTS: (&str, &str) = ("AWS_MAX_ATTEMPTS", "5");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -120,7 +117,7 @@ fn ensure_no_failures(fault: &str, outage: &Report, recovery: &Report) -> anyhow
 async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
-        let mut applications = Applications::start_with(&site, &CREDENTIALS, &[RECOMMENDED_ATTEMPTS])?;
+        let mut applications = Applications::start(&site, &CREDENTIALS)?;
         site.check_source_ip("AccessDeniedException").await?;
         warm_up(&site, &mut applications).await?;
         site.reports("lose us-east-1: applications continue at eu-west-1")

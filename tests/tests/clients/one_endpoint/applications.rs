@@ -82,22 +82,11 @@ pub(super) struct Applications {
 }
 
 impl Applications {
-    /// Starts the applications with the SDKs' default settings.
     pub(super) fn start(site: &Site, profiles: &[&str]) -> anyhow::Result<Self> {
-        Self::start_with(site, profiles, &[])
-    }
-
-    /// Starts the applications with further environment variables.
-    pub(super) fn start_with(
-        site: &Site,
-        profiles: &[&str],
-        settings: &[(&str, &str)],
-    ) -> anyhow::Result<Self> {
         let start = |mut command: Command| {
             command
                 .arg(site.key_arn())
                 .args(profiles)
-                .envs(settings.iter().copied())
                 .env("AWS_CONFIG_FILE", "application-profiles")
                 .env("AWS_ENDPOINT_URL", format!("https://localhost:{ENDPOINT_PORT}"))
                 .env("AWS_CA_BUNDLE", "endpoint-ca.pem")

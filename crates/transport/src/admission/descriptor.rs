@@ -1,0 +1,49 @@
+//! Makes a listener close before its connections when the process is killed.
+//!
+//! Linux releases the sockets of a dead process from the highest descriptor to the lowest. A listener normally has a
+//! lower one than its connections, so it still accepts the retry of a caller whose connection has just been closed.
+//! A balancer cannot tell that connection from a working one, and the caller loses another of its three attempts.
+
+use rustix::io::fcntl_dupfd_cloexec;
+use rustix::process::{Resource, getrlimit};
+use std::os::fd::RawFd;
+use tokio::net::TcpSocket;
+
+/// The kernel's table has an entry for every descriptor up to the highest, so listeners stay below this number.
+const DESCRIPTORS_MAX: u64 = 65_536;
+
+/// The descriptors at the end of the table that listeners can take.
+const LISTENERS_MAX: u64 = 32;
+
+/// Gives a socket that is not yet bound one of the last descriptors. If none is free, it keeps its own.
+pub(super) fn with_high_descriptor(socket: TcpSocket) -> TcpSocket {
+    let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let lowest = allowed.min(DESCRIPTORS_MAX).saturating_sub(LISTENERS_MAX);
+
+    match fcntl_dupfd_cloexec(&socket, RawFd::try_from(lowest).unwrap_or_default()) {
+        Ok(copy) => TcpSocket::from_std_stream(copy.into()),
+        Err(_) => socket,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::fd::AsRawFd;
+    use tokio::net::TcpStream;
+
+    #[tokio::test]
+    async fn listener_has_a_higher_descriptor_than_its_connections() {
+        let socket = with_high_descriptor(TcpSocket::new_v4().unwrap());
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(16).unwrap();
+
+        let mut connections = Vec::new();
+        for _ in 0..10 {
+            let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (accepted, _) = listener.accept().await.unwrap();
+            assert!(accepted.as_raw_fd() < listener.as_raw_fd());
+            connections.push((client, accepted));
+        }
+    }
+}
