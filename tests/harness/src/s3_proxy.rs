@@ -175,7 +175,7 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
             .body(format!("<Error><Code>{code}</Code></Error>").into())?);
     }
 
-    // The task outlives a client that gives up, so that the record of its upload is corrected.
+    // A separate task forgets a failed upload even if the client has disconnected.
     let request = Request::from_parts(head, Full::new(sent.clone()));
     let response = tokio::spawn(send_and_record(Arc::clone(&shared), request)).await??;
 
@@ -203,7 +203,7 @@ async fn send_and_record(
     let is_new_object = request.method() == Method::PUT && shared.record_upload(&path);
     let response = send(&shared.server, request).await;
 
-    // The server fails an upload now and then, which a write-once bucket allows to be repeated.
+    // The server fails an upload now and then. Forget that upload, because a write-once bucket accepts its retry.
     let status = response.as_ref().map(Response::status);
     let exists = status.is_ok_and(|status| status.is_success() || status == StatusCode::PRECONDITION_FAILED);
     if is_new_object && !exists {

@@ -1,21 +1,22 @@
 //! Makes a listener close before its connections when the process is killed.
 //!
 //! Linux releases the sockets of a dead process from the highest descriptor to the lowest. A listener normally has a
-//! lower one than its connections, so it still accepts the retry of a caller whose connection has just been closed.
-//! A balancer cannot tell that connection from a working one, and the caller loses another of its three attempts.
+//! lower descriptor than its connections, so it outlives them and accepts a caller's retry. A balancer cannot tell the
+//! new connection from a working one, and the caller loses another of its three attempts.
 
 use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, getrlimit};
 use std::os::fd::RawFd;
 use tokio::net::TcpSocket;
 
-/// The kernel's table has an entry for every descriptor up to the highest, so listeners stay below this number.
+/// The end of the range that listeners take. The kernel's table grows to the highest descriptor, so a larger value would
+/// waste memory. Connections above it close before the listeners.
 const DESCRIPTORS_MAX: u64 = 65_536;
 
-/// The descriptors at the end of the table that listeners can take.
+/// The number of descriptors in that range.
 const LISTENERS_MAX: u64 = 32;
 
-/// Gives a socket that is not yet bound one of the last descriptors. If none is free, it keeps its own.
+/// Gives a socket that is not yet bound one of the last descriptors. If none is free, the socket keeps its descriptor.
 pub(super) fn with_high_descriptor(socket: TcpSocket) -> TcpSocket {
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let lowest = allowed.min(DESCRIPTORS_MAX).saturating_sub(LISTENERS_MAX);
