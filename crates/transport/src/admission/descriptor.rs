@@ -29,15 +29,16 @@ pub(super) fn with_high_descriptor(socket: TcpSocket) -> TcpSocket {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::admission::{Capacity, Listener};
+    use kms_platform::config::Limits;
     use std::os::fd::AsRawFd;
     use tokio::net::TcpStream;
 
     #[tokio::test]
     async fn listener_has_a_higher_descriptor_than_its_connections() {
-        let socket = with_high_descriptor(TcpSocket::new_v4().unwrap());
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let listener = socket.listen(16).unwrap();
+        let address = ([127, 0, 0, 1], 0).into();
+        let bound = Listener::bind("test", address, Capacity::new(10, 0), &Limits::default());
+        let listener = bound.unwrap().tcp;
 
         let mut connections = Vec::new();
         for _ in 0..10 {
