@@ -11,13 +11,14 @@ use kms_platform::errors::OperationError;
 use kms_raft::View;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 /// The most keys that are remembered for each cause.
 const KEYS_MAX: usize = 256;
 
 /// How long a refusal for missing material is reported. One for a deletion is reported for the rest of the
 /// waiting period, because the caller may be a job that runs once a month.
-const MISSING_MATERIAL_REPORTED_MS: u64 = 3_600_000;
+const MISSING_MATERIAL_REPORTED: Duration = Duration::from_secs(3_600);
 
 /// Why a key has refused a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +36,8 @@ pub struct Refusal {
     pub key: KeyName,
     /// When the call was refused.
     pub at: Timestamp,
+    /// The same moment on the monotonic clock, so that a step of the region's time does not end the report.
+    recorded_at: Instant,
     /// The key's deletion date at that time, which distinguishes this deletion from a later one.
     deletion_date: Option<Timestamp>,
     /// The last log entry that the node had applied.
@@ -57,7 +60,7 @@ impl Refusal {
                 self.deletion_date.is_none() || self.deletion_date == deletion.shown_date
             }
             (RefusalCause::MissingMaterial, None) => {
-                let is_recent = now.since_ms(self.at) < MISSING_MATERIAL_REPORTED_MS;
+                let is_recent = self.recorded_at.elapsed() < MISSING_MATERIAL_REPORTED;
                 // A partner needs the material of a protected key only while its owner is lost.
                 let is_needed = !view.state.is_partner_copy(key)
                     || key.owner().is_some_and(|owner| view.state.is_lost(owner));
@@ -102,6 +105,7 @@ impl RefusedKeys {
         let refusal = Refusal {
             key: name,
             at: now,
+            recorded_at: Instant::now(),
             deletion_date: key.deletion.and_then(|deletion| deletion.shown_date),
             log_index: view.applied_index(),
         };

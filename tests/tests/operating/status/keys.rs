@@ -127,6 +127,16 @@ async fn let_an_older_material_expire(cluster: &Cluster) -> anyhow::Result<()> {
     reported(cluster, EXPIRES, "is missing. A caller was refused").await?;
     assert!(metric(cluster, EXPIRY_METRIC)?.is_finite());
 
+    // A step of the clock does not end the warning.
+    move_clock(cluster, &NodeName::new(US, 1), 5 * 3_600_000)?;
+    until("the node to use the new time", SETTLED, || async {
+        let offset_s = metric(cluster, "kms_clock_offset_seconds")?;
+        ensure!(offset_s.abs() < 1.0, "its clock is off by {offset_s} s");
+        Ok(())
+    })
+    .await?;
+    assert!(metric(cluster, EXPIRY_METRIC)?.is_finite());
+
     let request = import_request_for(&mut kms, &key_id, &older).await?;
     import(&mut kms, request).await?;
     assert_eq!(metric(cluster, EXPIRY_METRIC)?, f64::INFINITY);
