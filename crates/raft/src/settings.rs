@@ -41,6 +41,8 @@ pub struct RaftSettings {
     pub append_bytes_max: usize,
     /// A snapshot is built after this many entries.
     pub snapshot_every_entries: u64,
+    /// A postponed snapshot is built once this many entries follow the last one, and new entries are few.
+    pub quiet_snapshot_entries: u64,
     /// Entries kept in the log after a snapshot covers them, so that a slightly lagging follower needs no
     /// snapshot.
     pub keep_entries: u64,
@@ -75,6 +77,7 @@ impl Default for RaftSettings {
             append_entries_max: 512,
             append_bytes_max: 1 << 20,
             snapshot_every_entries: 20_000,
+            quiet_snapshot_entries: 100_000,
             keep_entries: 5_000,
             snapshot_timeout_s: 600,
             proposal_bytes_max: kms_encoding::PROPOSAL_BYTES_MAX,

@@ -1,4 +1,5 @@
-//! Snapshots outside openraft's schedule, which counts only entries: on demand, and for a log of large entries.
+//! Snapshots outside openraft's schedule, which counts only entries: on demand, for a log of large entries,
+//! and after a burst of writes.
 
 use std::time::Duration;
 
@@ -20,6 +21,36 @@ const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long to wait for a snapshot before the size is checked again.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A node is quiet if it applies at most [`ENTRIES_PER_QUIET_INTERVAL_MAX`] entries in this time.
+const QUIET_INTERVAL: Duration = Duration::from_secs(5);
+const ENTRIES_PER_QUIET_INTERVAL_MAX: u64 = 500;
+
+/// Builds a postponed snapshot once the node is quiet. Otherwise a new node would have to apply the long log
+/// that a burst of writes has left.
+pub(super) async fn snapshot_when_quiet(node: Node) {
+    let core = &node.inner.core;
+    let mut requested_for = None;
+    loop {
+        let applied_before = core.applied_index();
+        tokio::time::sleep(QUIET_INTERVAL).await;
+
+        let applied = core.applied_index();
+        let current = node.inner.snapshots.current();
+        let covered = current.map_or(0, |snapshot| snapshot.last.index);
+        let is_quiet = applied.saturating_sub(applied_before) <= ENTRIES_PER_QUIET_INTERVAL_MAX;
+        let is_log_long = applied.saturating_sub(covered) >= core.settings.quiet_snapshot_entries;
+
+        // The builder retries after a disk error. If openraft drops the request, the next due snapshot is built.
+        if is_log_long && is_quiet && requested_for != Some(covered) {
+            requested_for = Some(covered);
+            if node.request_snapshot().await.is_err() {
+                // The Raft core has stopped, and reports why.
+                return;
+            }
+        }
+    }
+}
 
 /// Shortens the log whenever it has grown too large. Its newest entries stay for lagging followers and the archiver.
 pub(super) async fn limit_log_size(node: Node) {
@@ -55,10 +86,16 @@ impl Node {
         self.shorten_log(applied, deadline).await
     }
 
+    /// Starts a snapshot regardless of the schedule. If one is being built, the request applies to the next due one.
+    pub(super) async fn request_snapshot(&self) -> Result<(), MembershipError> {
+        self.inner.snapshot_request.set();
+        let triggered = self.inner.core.raft.trigger().snapshot().await;
+        triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))
+    }
+
     /// Purges the log up to the applied entry `upto`, after building a snapshot unless one covers that entry.
     async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
-        let stopped = |error| MembershipError::Fatal(describe::fatal(&error));
 
         let mut triggered_at: Option<Instant> = None;
         while raft
@@ -74,14 +111,14 @@ impl Node {
             }
             // Trigger repeatedly: a snapshot that was already being built may lack the newest entries.
             if triggered_at.is_none_or(|at| at.elapsed() > 50 * POLL) {
-                self.inner.snapshot_request.set();
-                raft.trigger().snapshot().await.map_err(stopped)?;
+                self.request_snapshot().await?;
                 triggered_at = Some(Instant::now());
             }
             tokio::time::sleep(POLL).await;
         }
 
-        raft.trigger().purge_log(upto).await.map_err(stopped)?;
+        let purging = raft.trigger().purge_log(upto).await;
+        purging.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
         let deadline = deadline.min(Instant::now() + PURGE_TIMEOUT);
         while self.status().purged_index < Some(upto) && Instant::now() < deadline {
             tokio::time::sleep(POLL).await;

@@ -25,9 +25,7 @@ pub(super) async fn repair_snapshots(node: Node) {
             continue;
         }
 
-        node.inner.snapshot_request.set();
-        let triggered = node.inner.core.raft.trigger().snapshot().await;
-        if triggered.is_err() {
+        if node.request_snapshot().await.is_err() {
             // The Raft core has stopped, and reports why.
             return;
         }

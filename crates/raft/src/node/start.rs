@@ -20,7 +20,7 @@ use super::observe::observe;
 use super::propose::ProposalBatcher;
 use super::read_queue::ReadQueue;
 use super::root_key::RootKeyIds;
-use super::snapshot_now::limit_log_size;
+use super::snapshot_now::{limit_log_size, snapshot_when_quiet};
 use super::snapshot_repair::repair_snapshots;
 use super::{Clock, Core, Inner, Node, boot_count, change, introduction, levels, read};
 use crate::describe;
@@ -210,6 +210,11 @@ impl Node {
             cancel
                 .clone()
                 .run_until_cancelled_owned(repair_snapshots(node.clone())),
+        );
+        tokio::spawn(
+            cancel
+                .clone()
+                .run_until_cancelled_owned(snapshot_when_quiet(node.clone())),
         );
         tokio::spawn(cancel.run_until_cancelled_owned(limit_log_size(node.clone())));
         Ok(Started {

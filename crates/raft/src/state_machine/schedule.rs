@@ -2,7 +2,7 @@
 //!
 //! openraft asks for a snapshot after a fixed number of entries, but a snapshot costs as much as the whole
 //! state. Waiting until the log has grown by half the size of the last snapshot keeps the cost per entry
-//! constant, and still limits the size of the log.
+//! constant during heavy writes, and still limits the size of the log. A quiet node requests a snapshot sooner.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -63,6 +63,27 @@ async fn triggered_snapshot_purges_the_log() {
     assert!(status.purged_index >= Some(written), "{status:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quiet_node_replaces_a_long_log_with_a_snapshot() {
+    let settings = RaftSettings {
+        quiet_snapshot_entries: 20,
+        ..long_timeouts()
+    };
+    let region = TestRegion::of_with(1, settings).await;
+    let node = region.node(1);
+
+    for keys in [1..=20, 21..=60] {
+        let mut written = 0;
+        for number in keys {
+            written = write(&node, &create_key(number)).await.log_index;
+        }
+        until("a snapshot leaves a short log", || {
+            (node.status().snapshot_index > Some(written - 20)).then_some(())
+        })
+        .await;
+    }
+}
+
 /// The leader cannot open a snapshot with a damaged header, and cannot finish sending one with damaged rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_catches_up_although_the_snapshot_was_damaged() {

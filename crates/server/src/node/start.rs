@@ -248,6 +248,7 @@ fn raft_settings(config: &Config) -> RaftSettings {
         election_ms_min: consensus.election_ms_min,
         election_ms_max: consensus.election_ms_max,
         snapshot_every_entries: consensus.snapshot_every_entries,
+        quiet_snapshot_entries: consensus.snapshot_every_entries.saturating_mul(5),
         keep_entries: consensus.keep_entries,
         snapshot_timeout_s: consensus.snapshot_timeout_s,
         boot_count_interval_ms: consensus.boot_count_interval_ms,
