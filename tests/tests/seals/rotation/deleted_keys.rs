@@ -95,6 +95,8 @@ async fn deleted_key_is_recoverable_until_a_destruction_begins() -> anyhow::Resu
     let arns = [&interrupted.arn, &rotated.arn, &incomplete.arn, &destroyed.arn];
     delete_for_good(&cluster, REGION, &arns).await?;
 
+    // After a crash, the archive may continue from a new full backup, and omit entries that were not yet stored.
+    wait_until_covered(&cluster, REGION).await?;
     interrupted.interrupt_recovery(&cluster).await?;
     interrupted.assert_recovers(&cluster, &[]).await?;
 
