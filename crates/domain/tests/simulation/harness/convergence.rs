@@ -4,7 +4,7 @@ use super::network::NetworkQuality;
 use super::region::SimRegion;
 use super::world::World;
 use kms_domain::State;
-use kms_domain::feature_level::IAM_LEVEL;
+use kms_domain::feature_level::{IAM_LEVEL, KEPT_REVOCATIONS_LEVEL};
 use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
@@ -37,6 +37,7 @@ impl World {
             }
             if round == ROUNDS_MAX / 2 {
                 self.upgrade_where_users_are_refused();
+                self.upgrade_regions_that_refuse_disputes();
             }
         }
         panic!(
@@ -58,6 +59,25 @@ impl World {
                 self.raise_level(here, self.levels.last());
             }
         }
+    }
+
+    /// Upgrades each region that refuses a record because its feature level cannot store the record's disputes.
+    fn upgrade_regions_that_refuse_disputes(&mut self) {
+        for here in 0..self.regions.len() {
+            if self.refuses_disputes(here) {
+                self.raise_level(here, KEPT_REVOCATIONS_LEVEL);
+            }
+        }
+    }
+
+    /// Whether another region has a record with disputes that `here` has refused.
+    pub(crate) fn refuses_disputes(&self, here: usize) -> bool {
+        let name = &self.regions[here].name;
+        self.regions
+            .iter()
+            .flat_map(|sender| sender.state.outbox_of(name, None))
+            .filter_map(|row| row.refusal.as_ref())
+            .any(|refusal| refusal.reason.to_string().contains("disputed settings"))
     }
 
     /// Runs one round: every region applies a pulse, does its leader's background work and sends each due

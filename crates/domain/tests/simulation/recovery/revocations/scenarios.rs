@@ -4,24 +4,26 @@ use super::permissions::Permission::{self, *};
 use super::permissions::{Fixture, PERMISSIONS, create, create_linked_key, inline, policy, put};
 use super::{recover, restore};
 use crate::simulation::harness::levels::Levels;
+use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use crate::simulation::recovery::failover::promote;
+use crate::simulation::recovery::failover::{promote, run_rounds};
 use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::model::command::{SetAlias, SettleDisputes, SettleLostRevocation};
 use kms_domain::model::setting::{Setting, Value};
 use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Command, KmsError};
 
+const UPGRADING: Levels = Levels::Range {
+    first: KEPT_REVOCATIONS_LEVEL - 1,
+    last: KEPT_REVOCATIONS_LEVEL,
+};
+
 fn sites() -> (World, Fixture) {
     Fixture::install(1, Levels::newest(), Some(2))
 }
 
 fn older_sites() -> (World, Fixture) {
-    let levels = Levels::Range {
-        first: KEPT_REVOCATIONS_LEVEL - 1,
-        last: KEPT_REVOCATIONS_LEVEL,
-    };
-    Fixture::install(1, levels, Some(2))
+    Fixture::install(1, UPGRADING, Some(2))
 }
 
 fn fail_over(world: &mut World) {
@@ -157,6 +159,28 @@ fn additions_wait_for_an_operator() {
         settle_all(&mut world, adopts);
         assert_denied(&world, &fixture, if adopts { &[] } else { &added });
     }
+}
+
+#[test]
+fn region_at_an_older_level_receives_a_dispute_after_its_upgrade() {
+    let (mut world, fixture) = Fixture::install(1, UPGRADING, None);
+    world.raise_level(0, KEPT_REVOCATIONS_LEVEL);
+    world.raise_level(1, KEPT_REVOCATIONS_LEVEL);
+    set_all(&mut world, &fixture, 0, &[InlineAllow], false);
+    world.converge();
+
+    set_all(&mut world, &fixture, 0, &[InlineAllow], true);
+    fail_over(&mut world);
+    world.heal(NetworkQuality::RELIABLE);
+    run_rounds(&mut world);
+    assert_eq!(disputes(&world).len(), 1);
+    assert!(world.refuses_disputes(2));
+    assert!(!fixture.is_given(&world.regions[2].state, InlineAllow));
+
+    world.raise_level(2, KEPT_REVOCATIONS_LEVEL);
+    recover(&mut world);
+    assert!(world.regions[2].state.has_disputes());
+    assert!(!fixture.is_given(&world.regions[2].state, InlineAllow));
 }
 
 #[test]
