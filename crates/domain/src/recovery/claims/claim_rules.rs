@@ -5,8 +5,8 @@ use crate::State;
 use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{
-    DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REVOKED_TAKEOVER_LEVEL,
-    SPLIT_BRAIN_REPLICAS_LEVEL, TOMBSTONE_HISTORY_LEVEL,
+    DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REJOIN_AFTER_HANDOVER_LEVEL,
+    REVOKED_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL, TOMBSTONE_HISTORY_LEVEL,
 };
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
@@ -60,7 +60,8 @@ named_rules! {
         RestoredReplacesReplica,
 
         // The copy here is not an orphan, and its record is newer than the claimant's.
-        /// The claimant is behind, and this copy is a replica of a primary that is not lost. Reply `Stale`.
+        /// The claimant is behind, and this copy is a replica of a primary that is not lost, or is handing over to a
+        /// third region. Reply `Stale`.
         ReturnedNotPrimary,
         /// The claimant is behind, is not a replica of this primary, and has not proved that it has a copy.
         /// Reply `Stale`.
@@ -215,9 +216,15 @@ impl ClaimCase<'_> {
     /// Selects the rule for a claimant that does not know yet that the key has a primary: whether it rejoins
     /// as a replica, must send its materials first, or is only told that it is behind.
     fn classify_returned(&self) -> ClaimRule {
-        if self.status == CopyStatus::Replica {
+        // The target may have taken the role already. It would never learn of a replica that rejoined here, because
+        // that replica would stop claiming.
+        let handover = self.copy.handover.as_deref();
+        let may_have_left = handover.is_some_and(|offer| offer.target != *self.from)
+            && self.state.has_level(REJOIN_AFTER_HANDOVER_LEVEL);
+        if self.status == CopyStatus::Replica || may_have_left {
             return ClaimRule::ReturnedNotPrimary;
         }
+
         // Only the lost primary may have known of the claimant's replica.
         if !expects_copy_in(self.held, self.from) && !self.claimant_proves_copy() {
             return ClaimRule::ReturnedUnknown;

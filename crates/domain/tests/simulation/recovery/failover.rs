@@ -264,6 +264,29 @@ fn account_keeps_one_home_behind_a_one_way_link() {
     }
 }
 
+#[test]
+fn lost_primary_that_returns_during_a_move_rejoins_the_new_primary() {
+    let (mut world, key) = replicated();
+    promote(&mut world, 0, [1, 2]);
+    begin_move(&mut world, &key, 1, 2);
+    world.deliver_due(1, 2);
+    assert_eq!(copy(&world, 2, &key).role, Role::Primary);
+
+    // Region 1 does not know yet that its move has succeeded, and receives the claim first.
+    world.heal(NetworkQuality::RELIABLE);
+    world.learn_resolution(0);
+    (0..3).for_each(|here| world.settle_losses(here));
+    world.deliver_due(0, 1);
+    world.now_ms += DAY_MS;
+    world.pulse(1);
+    world.deliver_due(1, 0);
+    assert!(copy(&world, 1, &key).handover.is_some());
+
+    world.converge();
+    world.assert_converged();
+    assert_eq!(copy(&world, 0, &key).epoch.region, world.regions[2].name);
+}
+
 /// Stops a failover from region 0 to region 1 midway. Region 1 is the primary of the first key, has not
 /// received the yield for the second, and has not sent its claim for the third.
 fn interrupted_failover() -> (World, [KeyName; 3]) {
