@@ -88,7 +88,7 @@ pub(crate) fn protect_keys(state: &State, command: &ProtectKeys) -> Outcome {
     let keys = command.keys.iter().filter_map(|name| state.key(name));
     for held in keys.filter(|key| state.needs_protection_step(key)) {
         if may_have_copies(state, held) {
-            convert_as_restored(state, region, held, &mut changes);
+            convert_as_restored(state, region, held, None, &mut changes);
         } else if state.is_convertible(held) {
             changes.put(Row::Key(Arc::new(convert(state, region, held))));
         } else if let Some(unwanted) = unwanted_copy(state, held) {

@@ -130,7 +130,7 @@ fn accept_record(
             refused(reason)
         }
         Ok(RecordAction::Convert(key)) => {
-            convert_as_restored(state, region, key, changes);
+            convert_as_restored(state, region, key, Some(view.from), changes);
             refused("this copy was restored, and sends its claim first")
         }
         Ok(RecordAction::Reprieve(key)) => {

@@ -3,16 +3,17 @@
 use super::disables::{lacks_any, merge, new_disable};
 use super::imports::add_first_terms;
 use super::linking::follow_aliases;
-use super::replica_set::first_primary;
-use crate::feature_level::{KEY_RECOVERY_LEVEL, MANAGEMENT_LEVEL, PROTECTION_LEVEL};
+use super::replica_set::{first_primary, unacknowledged_replicas};
+use crate::feature_level::{KEY_RECOVERY_LEVEL, MANAGEMENT_LEVEL, PROTECTED_IMPORTS_LEVEL, PROTECTION_LEVEL};
 use crate::limits::PENDING_WINDOW_DAYS;
 use crate::model::key::{Deletion, Key, KeyName};
 use crate::model::multi_region::{Link, Linked, SharedDisable, SharedRecord, Tombstone};
 use crate::model::protection::ProtectedSettings;
 use crate::model::rows::Region;
 use crate::state::copies::lacks_material;
-use crate::vocabulary::{KeyArn, RegionName};
+use crate::vocabulary::{Incarnation, KeyArn, RegionName};
 use crate::{Changes, Effect, KmsError, Row, State};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Turns an ordinary key into the linked primary of a protected key, which has no replicas yet.
@@ -60,12 +61,24 @@ pub(crate) fn is_account_partner(state: &State, key: &Key, region: &RegionName) 
 
 /// Turns a key that [`may_have_copies`] into a restored primary that is older than any other copy. Its claim then
 /// finds them, or shows that there are none.
-pub(crate) fn convert_as_restored(state: &State, region: &Region, held: &Key, changes: &mut Changes) {
+///
+/// A key without material lists `holder`, a region that has reported a copy, as a replica. If that region is lost and a
+/// first import happens here before it returns, the two copies have no material in common, and it could not prove its copy.
+pub(crate) fn convert_as_restored(
+    state: &State,
+    region: &Region,
+    held: &Key,
+    holder: Option<&RegionName>,
+    changes: &mut Changes,
+) {
     let mut key = convert(state, region, held);
+    let holder = holder.filter(|_| lacks_material(state, held) && state.has_level(PROTECTED_IMPORTS_LEVEL));
     if let Some(copy) = &mut key.multi_region {
         copy.epoch.counter = 0;
         copy.epoch_promised = 0;
         copy.unconfirmed = true;
+        let replica = holder.map(|holder| (holder, Incarnation::UNKNOWN));
+        copy.replicas = unacknowledged_replicas(replica, &BTreeSet::new());
     }
     changes.put(Row::Key(Arc::new(key)));
 }

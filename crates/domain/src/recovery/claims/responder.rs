@@ -54,7 +54,7 @@ pub(crate) fn respond_to_claim(
         && let Some(key) = state.key(name).filter(|key| may_have_copies(state, key))
         && (claim.possession.is_some() || believes_without_proof(state, key, from))
     {
-        convert_as_restored(state, region, key, changes);
+        convert_as_restored(state, region, key, Some(from), changes);
     }
 
     let own = &region.name;
