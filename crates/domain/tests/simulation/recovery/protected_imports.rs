@@ -608,10 +608,10 @@ fn imported_keys_keep_the_invariants_and_converge() {
     run_seeds(|world| run_randomly_with(world, change_imports));
 }
 
-/// These seeds restore a site at rare moments, which the default seeds do not reach.
+/// These seeds lose or restore a site at rare moments, which the default seeds do not reach.
 #[test]
-fn restored_site_converges_in_rare_orders() {
-    for seed in [921, 3_854, 3_886, 4_261, 5_420] {
+fn sites_converge_in_rare_orders() {
+    for seed in [921, 3_854, 3_886, 4_261, 5_420, 5_876] {
         let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
         run_seed(seed, &mut workload, &mut Coverage::default());
     }

@@ -86,7 +86,7 @@ impl Invariant for MaterialsOnlyGrow {
 }
 
 /// Whether a failover has kept this copy of a protected key from learning that its pending material was current. The
-/// site that rotated to it keeps its row.
+/// site that rotated to it keeps its row. A region that is cut off does not know of that failover yet.
 fn has_missed_rotation(entry: &AppliedEntry<'_>, key: &KeyName, removed: Option<&Row>) -> bool {
     let Some(Row::Material(material)) = removed else {
         return false;
@@ -96,6 +96,7 @@ fn has_missed_rotation(entry: &AppliedEntry<'_>, key: &KeyName, removed: Option<
             && held.is_protected_import()
             && held.imported_pending() == Some(material.material_id)
     });
+    let has_failed_over = entry.regions.iter().any(|region| region.state.generation() > 0);
 
-    was_pending && material.rotation_date.is_none() && entry.here.state.generation() > 0
+    was_pending && material.rotation_date.is_none() && has_failed_over
 }
