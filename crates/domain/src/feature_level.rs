@@ -261,5 +261,5 @@ pub const MANAGEMENT_LEVEL: u32 = 14;
 /// An imported key can be protected. Its copies share its imports and deletions, and a successor accepts its material.
 pub const PROTECTED_IMPORTS_LEVEL: u32 = 14;
 
-/// A copy that returns during a handover rejoins only after the handover has ended.
+/// A returning copy rejoins at the current primary, even if the role moves on before its claim arrives.
 pub const REJOIN_AFTER_HANDOVER_LEVEL: u32 = 14;

@@ -34,7 +34,8 @@ named_rules! {
         /// Reply `Gone`.
         KeyDeleted,
         /// This region has no copy. Yield without storing anything: no replica that was requested before the
-        /// resolution can be created here any more.
+        /// resolution can be created here any more. Reply `Stale` instead if a tombstone shows that another copy has
+        /// taken the role under this resolution.
         NoCopy,
         /// A single-Region key has the same id here. Refuse. The key may be converted first, as for a record.
         NotMultiRegion,
@@ -168,6 +169,15 @@ fn may_report_deletion(
         claim.stamp <= ended.stamp
             && ((owner == from && claim.unconfirmed) || (*owner == region.name && !region.fenced))
     })
+}
+
+/// The stamp of a tombstone here, if it shows that another copy has taken the role under the claim's resolution. This
+/// region may have refused the claimant while it had a copy, so its yield would allow a second takeover in that epoch.
+pub(super) fn earlier_takeover(state: &State, name: &KeyName, claim: &Claim) -> Option<RecordStamp> {
+    let stamp = &state.tombstone(name)?.stamp;
+    let is_taken = stamp.epoch.generation() >= claim.resolution && *stamp > claim.stamp;
+
+    (is_taken && claim.takes_role && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL)).then(|| stamp.clone())
 }
 
 /// A claim, and this region's copy of the claimed key.

@@ -1,7 +1,7 @@
 //! Applies a peer's receipt for an orphan's claim or record.
 
 use super::claimant::{advance_claim, schedule_stale_copy_deletion};
-use crate::feature_level::DELETION_NOTICES_LEVEL;
+use crate::feature_level::{DELETION_NOTICES_LEVEL, REJOIN_AFTER_HANDOVER_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
@@ -9,11 +9,11 @@ use crate::model::recovery::{FailoverProgress, Yield};
 use crate::model::rows::{Region, RowKey};
 use crate::multi_region::keys::materials::{forget_earlier_holdings, holds_all, record_materials_held};
 use crate::multi_region::keys::protection::acts_as_owner;
-use crate::multi_region::outbox::push_back;
+use crate::multi_region::outbox::{mark_dirty, push_back};
 use crate::named_rules::named_rules;
 use crate::recovery::release::erase;
 use crate::state::copies::current_failover;
-use crate::vocabulary::{Incarnation, RegionName, Timestamp};
+use crate::vocabulary::{Epoch, Incarnation, Timestamp};
 use crate::{Changes, State};
 
 named_rules! {
@@ -43,8 +43,8 @@ named_rules! {
         /// The peer refused the claim. Retry after a back-off.
         Refused,
         /// The peer replied `Stale`, so a region already holds the role. Retry after a back-off, until that
-        /// region's record arrives.
-        RoleAlreadyHeld(&'a RegionName),
+        /// region's record arrives. If that region has yielded earlier, drop its yield and send it the claim again.
+        RoleAlreadyHeld(&'a Epoch),
         /// The receipt belongs to an earlier resolution or another incarnation, or does not concern a claim.
         /// Change nothing.
         Ignored,
@@ -87,7 +87,7 @@ fn classify_claim_receipt<'a>(
         AcceptOutcome::Refused { .. } if is_for_record => ClaimReceiptRule::RecordRefused,
         AcceptOutcome::Refused { .. } if behind.is_some() => ClaimReceiptRule::RecordPending,
         AcceptOutcome::Refused { .. } => ClaimReceiptRule::Refused,
-        AcceptOutcome::Stale { stamp } => ClaimReceiptRule::RoleAlreadyHeld(&stamp.epoch.region),
+        AcceptOutcome::Stale { stamp } => ClaimReceiptRule::RoleAlreadyHeld(&stamp.epoch),
         _ => ClaimReceiptRule::Ignored,
     }
 }
@@ -149,9 +149,24 @@ pub(crate) fn apply_claim_receipt(
         ClaimReceiptRule::Refused => {
             return push_back(state, from, &record, StoredReason::from_receipt(receipt), changes);
         }
-        ClaimReceiptRule::RoleAlreadyHeld(holder) => {
-            let reason = RetryReason::RoleAlreadyHeld(holder).into();
-            return push_back(state, from, &record, reason, changes);
+        ClaimReceiptRule::RoleAlreadyHeld(epoch) => {
+            let holder = &epoch.region;
+            push_back(
+                state,
+                from,
+                &record,
+                RetryReason::RoleAlreadyHeld(holder).into(),
+                changes,
+            );
+
+            // The role may have moved to a region that had yielded. Only a claim tells it about this copy.
+            let is_current =
+                epoch.generation() >= failover.resolution && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL);
+            if is_current && holder != from && failover.yielded_by.remove(holder).is_some() {
+                mark_dirty(state, changes, holder, record);
+                advance_claim(state, region, held, failover, time, changes);
+            }
+            return;
         }
         ClaimReceiptRule::RecordPending | ClaimReceiptRule::Ignored => return,
     }

@@ -286,6 +286,12 @@ fn delete_and_recover(world: &mut World) -> usize {
     recoveries
 }
 
+/// A restored successor has one site's yield. The other site takes the role, gives it to the first, and is released.
+#[test]
+fn released_site_does_not_yield_a_role_that_it_has_taken() {
+    run_seed(5_129, &mut run_randomly, &mut Coverage::default());
+}
+
 pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
     let mut coverage = Coverage::default();
     for seed in seeds() {
