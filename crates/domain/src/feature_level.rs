@@ -261,5 +261,6 @@ pub const MANAGEMENT_LEVEL: u32 = 14;
 /// An imported key can be protected. Its copies share its imports and deletions, and a successor accepts its material.
 pub const PROTECTED_IMPORTS_LEVEL: u32 = 14;
 
-/// A returning copy rejoins at the current primary, even if the role moves on before its claim arrives.
+/// A returning copy rejoins at the current primary, even if the role moves on before its claim arrives. A region
+/// that has deleted its copy since the failover does not yield to it.
 pub const REJOIN_AFTER_HANDOVER_LEVEL: u32 = 14;

@@ -48,6 +48,7 @@ pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
 
 /// Whether a restored key from before its first import believes that `sender` has a copy, although it has no material with
 /// which to verify a proof. The sender could plant material, so this applies only while the site catches up, or to a partner.
+/// A sender that was believed stays listed as a replica.
 pub(crate) fn believes_without_proof(state: &State, key: &Key, sender: &RegionName) -> bool {
     lacks_material(state, key) && (is_account_partner(state, key, sender) || state.check_fence().is_err())
 }
@@ -63,7 +64,7 @@ pub(crate) fn is_account_partner(state: &State, key: &Key, region: &RegionName) 
 /// finds them, or shows that there are none.
 ///
 /// A key without material lists `holder`, a region that has reported a copy, as a replica. If that region is lost and a
-/// first import happens here before it returns, the two copies have no material in common, and it could not prove its copy.
+/// first import happens here before it returns, the two copies have no material in common, so it could not rejoin otherwise.
 pub(crate) fn convert_as_restored(
     state: &State,
     region: &Region,

@@ -34,8 +34,8 @@ named_rules! {
         /// Reply `Gone`.
         KeyDeleted,
         /// This region has no copy. Yield without storing anything: no replica that was requested before the
-        /// resolution can be created here any more. Reply `Stale` instead if a tombstone shows that another copy has
-        /// taken the role under this resolution.
+        /// resolution can be created here any more. Reply `Stale` instead if the claimant would take the role,
+        /// and a tombstone shows that the key has had a primary since this resolution.
         NoCopy,
         /// A single-Region key has the same id here. Refuse. The key may be converted first, as for a record.
         NotMultiRegion,
@@ -61,8 +61,8 @@ named_rules! {
         RestoredReplacesReplica,
 
         // The copy here is not an orphan, and its record is newer than the claimant's.
-        /// The claimant is behind, and this copy is a replica of a primary that is not lost, or is handing over to a
-        /// third region. Reply `Stale`.
+        /// The claimant is behind, and this copy is a replica of a primary that is not lost, or this copy is
+        /// handing over to a third region. Reply `Stale`.
         ReturnedNotPrimary,
         /// The claimant is behind, is not a replica of this primary, and has not proved that it has a copy.
         /// Reply `Stale`.
@@ -171,11 +171,14 @@ fn may_report_deletion(
     })
 }
 
-/// The stamp of a tombstone here, if it shows that another copy has taken the role under the claim's resolution. This
+/// The stamp of a tombstone here, if it shows that the key has had a primary since the claim's resolution. This
 /// region may have refused the claimant while it had a copy, so its yield would allow a second takeover in that epoch.
 pub(super) fn earlier_takeover(state: &State, name: &KeyName, claim: &Claim) -> Option<RecordStamp> {
-    let stamp = &state.tombstone(name)?.stamp;
-    let is_taken = stamp.epoch.generation() >= claim.resolution && *stamp > claim.stamp;
+    let tombstone = state.tombstone(name)?;
+    let stamp = &tombstone.stamp;
+    // An older tombstone may stem from the losing side of a split brain, which used the same resolution number.
+    let is_recent = tombstone.deleted_at >= state.resolution(claim.resolution)?.motion.time;
+    let is_taken = is_recent && stamp.epoch.generation() == claim.resolution && *stamp > claim.stamp;
 
     (is_taken && claim.takes_role && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL)).then(|| stamp.clone())
 }

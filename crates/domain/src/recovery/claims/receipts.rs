@@ -43,7 +43,8 @@ named_rules! {
         /// The peer refused the claim. Retry after a back-off.
         Refused,
         /// The peer replied `Stale`, so a region already holds the role. Retry after a back-off, until that
-        /// region's record arrives. If that region has yielded earlier, drop its yield and send it the claim again.
+        /// region's record arrives. If a third member holds the role, also send it the claim, and drop its
+        /// earlier yield.
         RoleAlreadyHeld(&'a Epoch),
         /// The receipt belongs to an earlier resolution or another incarnation, or does not concern a claim.
         /// Change nothing.
@@ -159,12 +160,15 @@ pub(crate) fn apply_claim_receipt(
                 changes,
             );
 
-            // The role may have moved to a region that had yielded. Only a claim tells it about this copy.
+            // Only a claim tells the holder about this copy, and none is queued if it has yielded or is not an elector.
             let is_current =
                 epoch.generation() >= failover.resolution && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL);
-            if is_current && holder != from && failover.yielded_by.remove(holder).is_some() {
+            let is_other_member = holder != from && state.is_member(holder) && state.peer(holder).is_some();
+            if is_current && is_other_member && state.outbox_row(holder, &record).is_none() {
                 mark_dirty(state, changes, holder, record);
-                advance_claim(state, region, held, failover, time, changes);
+                if failover.yielded_by.remove(holder).is_some() {
+                    advance_claim(state, region, held, failover, time, changes);
+                }
             }
             return;
         }
