@@ -48,7 +48,7 @@ pub(crate) fn may_have_copies(state: &State, key: &Key) -> bool {
 
 /// Whether a restored key from before its first import believes that `sender` has a copy, although it has no material with
 /// which to verify a proof. The sender could plant material, so this applies only while the site catches up, or to a partner.
-/// A sender that was believed stays listed as a replica.
+/// If the sender causes the key's conversion, it stays listed as a replica afterwards.
 pub(crate) fn believes_without_proof(state: &State, key: &Key, sender: &RegionName) -> bool {
     lacks_material(state, key) && (is_account_partner(state, key, sender) || state.check_fence().is_err())
 }

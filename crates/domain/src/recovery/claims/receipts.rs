@@ -160,7 +160,8 @@ pub(crate) fn apply_claim_receipt(
                 changes,
             );
 
-            // Only a claim tells the holder about this copy, and none is queued if it has yielded or is not an elector.
+            // The new primary learns of this copy only from its claim. The outbox has no claim for a region that
+            // has already yielded, or that is not an elector.
             let is_current =
                 epoch.generation() >= failover.resolution && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL);
             let is_other_member = holder != from && state.is_member(holder) && state.peer(holder).is_some();
