@@ -2,10 +2,10 @@
 //! deleted since.
 //!
 //! One exception: a primary that has lost its role may not know yet that pending imported material was
-//! permanently deleted.
+//! permanently deleted. If the key is protected, the lost primary may have rotated to that material
+//! meanwhile, so all its rotated materials are exempt. It keeps their rows, and delivers them on its return.
 
 use super::{AppliedEntry, Invariant, copy_in, has_split_brain, is_deleted, key_changes};
-use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::Role;
 use kms_domain::model::rows::Row;
@@ -36,10 +36,14 @@ impl Invariant for AcknowledgedIsHeld {
             if material.imported.is_some() && has_split_brain(entry.regions) {
                 continue;
             }
-            let waits = |key: &Arc<Key>| key.imported_pending() == Some(material.material_id);
-            let ended = |r: &SimRegion| r.state.is_orphan(copy);
-            let left = !copy.decides_shared_state() || entry.regions.iter().any(ended);
-            if left && entry.here.state.key(&material.key).is_some_and(waits) {
+
+            let has_ended = entry.regions.iter().any(|region| region.state.is_orphan(copy));
+            let may_be_deleted = |key: &Arc<Key>| {
+                let is_pending = key.imported_pending() == Some(material.material_id);
+                let was_rotated_to = key.is_protected_import() && material.rotation_date.is_some();
+                (is_pending && !copy.decides_shared_state()) || ((is_pending || was_rotated_to) && has_ended)
+            };
+            if entry.here.state.key(&material.key).is_some_and(may_be_deleted) {
                 continue;
             }
             for name in material.held_by.iter() {
