@@ -261,6 +261,8 @@ pub const MANAGEMENT_LEVEL: u32 = 14;
 /// An imported key can be protected. Its copies share its imports and deletions, and a successor accepts its material.
 pub const PROTECTED_IMPORTS_LEVEL: u32 = 14;
 
-/// A returning copy rejoins at the current primary, even if the role moves on before its claim arrives. A region
-/// that has deleted its copy since the failover does not yield to it.
+/// A returning copy rejoins at the current primary, even if the role moves on before its claim arrives.
 pub const REJOIN_AFTER_HANDOVER_LEVEL: u32 = 14;
+
+/// A region does not yield a role that was taken before it deleted its copy.
+pub const SINGLE_TAKEOVER_LEVEL: u32 = 14;

@@ -49,7 +49,28 @@ fn every_named_rule_is_reached_and_gives_its_response() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+#[test]
+fn tombstone_from_before_the_resolution_does_not_prevent_a_yield() {
+    let resolved_later = taken_over().with_loss(|motion| motion.time = motion.time.plus_days(1));
+
+    assert!(
+        resolved_later
+            .claim(unchanged)
+            .rules
+            .contains(&("ClaimRule", "NoCopy"))
+    );
+}
+
 fn unchanged<T>(_: &mut T) {}
+
+fn querying(claim: &mut Claim) {
+    claim.takes_role = false;
+}
+
+/// A region that has taken the role after the loss, passed it on, and deleted its copy.
+fn taken_over() -> Scene {
+    Scene::empty().with_tombstone(OWN_COPY, stamp(AFTER_LOSS + 1, LOST, REVISION))
+}
 
 fn refusal() -> AcceptOutcome {
     AcceptOutcome::Refused { reason: "no".into() }
@@ -182,6 +203,7 @@ fn claim_cases() -> Vec<Case> {
         ("NotMember", "Refused", orphan().without_member(PEER).claim(unchanged)),
         ("Fenced", "Refused", orphan().fenced().claim(unchanged)),
         ("KeyDeleted", "Gone", deleted.claim(restored)),
+        ("AlreadyTakenOver", "Stale", taken_over().claim(querying)),
         ("NoCopy", "Yielded", Scene::empty().claim(unchanged)),
         ("NotMultiRegion", "Refused", orphan().with_key(|key| key.multi_region = None).claim(unchanged)),
         ("RestoredNotPrimary", "Stale", primary().handing_over().claim(restored)),
@@ -209,7 +231,7 @@ fn claim_cases() -> Vec<Case> {
         ("SendNewerRecord", "Refused", orphan().claim(|claim| claim.stamp.shared_revision -= 1)),
         ("UnlinkedEpoch", "Refused", orphan().claim(|claim| claim.stamp = stamp(3, PEER, REVISION))),
         ("PrimaryNotLost", "Refused", primary().claim(|new| new.stamp = stamp(AFTER_LOSS, HERE, REVISION))),
-        ("ResponderWillClaim", "Refused", orphan().claim(|claim| claim.takes_role = false)),
+        ("ResponderWillClaim", "Refused", orphan().claim(querying)),
         ("ResponderGoesFirst", "Refused", first_in_order.claim(unchanged)),
         ("Yield", "Yielded", orphan().claim(unchanged)),
     ]

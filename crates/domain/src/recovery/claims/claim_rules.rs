@@ -6,7 +6,7 @@ use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{
     DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REJOIN_AFTER_HANDOVER_LEVEL,
-    REVOKED_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL, TOMBSTONE_HISTORY_LEVEL,
+    REVOKED_TAKEOVER_LEVEL, SINGLE_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL, TOMBSTONE_HISTORY_LEVEL,
 };
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
@@ -33,9 +33,11 @@ named_rules! {
         /// The claimant's copy is restored or protected, and a tombstone here shows that the key was deleted everywhere.
         /// Reply `Gone`.
         KeyDeleted,
+        /// This region has no copy, and a tombstone shows that the key has had a primary since the claim's
+        /// resolution. Reply `Stale`, because a yield would allow a second takeover in that epoch.
+        AlreadyTakenOver(RecordStamp),
         /// This region has no copy. Yield without storing anything: no replica that was requested before the
-        /// resolution can be created here any more. Reply `Stale` instead if the claimant would take the role,
-        /// and a tombstone shows that the key has had a primary since this resolution.
+        /// resolution can be created here any more.
         NoCopy,
         /// A single-Region key has the same id here. Refuse. The key may be converted first, as for a record.
         NotMultiRegion,
@@ -122,13 +124,10 @@ pub(super) fn classify_claim(
     }
 
     let Some(held) = state.key(name) else {
-        let reports_deletion =
-            state.was_destroyed(name, &claim.stamp) && may_report_deletion(state, region, from, name, claim);
-        return if reports_deletion {
-            ClaimRule::KeyDeleted
-        } else {
-            ClaimRule::NoCopy
-        };
+        if state.was_destroyed(name, &claim.stamp) && may_report_deletion(state, region, from, name, claim) {
+            return ClaimRule::KeyDeleted;
+        }
+        return earlier_takeover(state, name, claim).map_or(ClaimRule::NoCopy, ClaimRule::AlreadyTakenOver);
     };
     let Some(copy) = &held.multi_region else {
         return ClaimRule::NotMultiRegion;
@@ -171,16 +170,15 @@ fn may_report_deletion(
     })
 }
 
-/// The stamp of a tombstone here, if it shows that the key has had a primary since the claim's resolution. This
-/// region may have refused the claimant while it had a copy, so its yield would allow a second takeover in that epoch.
-pub(super) fn earlier_takeover(state: &State, name: &KeyName, claim: &Claim) -> Option<RecordStamp> {
+/// The stamp of a tombstone here, if it shows that the key has had a primary since the claim's resolution.
+fn earlier_takeover(state: &State, name: &KeyName, claim: &Claim) -> Option<RecordStamp> {
     let tombstone = state.tombstone(name)?;
     let stamp = &tombstone.stamp;
     // An older tombstone may stem from the losing side of a split brain, which used the same resolution number.
     let is_recent = tombstone.deleted_at >= state.resolution(claim.resolution)?.motion.time;
     let is_taken = is_recent && stamp.epoch.generation() == claim.resolution && *stamp > claim.stamp;
 
-    (is_taken && claim.takes_role && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL)).then(|| stamp.clone())
+    (is_taken && state.has_level(SINGLE_TAKEOVER_LEVEL)).then(|| stamp.clone())
 }
 
 /// A claim, and this region's copy of the claimed key.

@@ -152,20 +152,10 @@ pub(crate) fn apply_claim_receipt(
         }
         ClaimReceiptRule::RoleAlreadyHeld(epoch) => {
             let holder = &epoch.region;
-            push_back(
-                state,
-                from,
-                &record,
-                RetryReason::RoleAlreadyHeld(holder).into(),
-                changes,
-            );
+            let reason = RetryReason::RoleAlreadyHeld(holder).into();
+            push_back(state, from, &record, reason, changes);
 
-            // The new primary learns of this copy only from its claim. The outbox has no claim for a region that
-            // has already yielded, or that is not an elector.
-            let is_current =
-                epoch.generation() >= failover.resolution && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL);
-            let is_other_member = holder != from && state.is_member(holder) && state.peer(holder).is_some();
-            if is_current && is_other_member && state.outbox_row(holder, &record).is_none() {
+            if holder != from && holder_lacks_claim(state, held, &failover, epoch) {
                 mark_dirty(state, changes, holder, record);
                 if failover.yielded_by.remove(holder).is_some() {
                     advance_claim(state, region, held, failover, time, changes);
@@ -181,4 +171,16 @@ pub(crate) fn apply_claim_receipt(
         changes.remove(RowKey::Outbox(from.clone(), record));
     }
     advance_claim(state, region, held, failover, time, changes);
+}
+
+/// Whether a member has held the role at `epoch` since the claim's resolution, and has no claim queued. That is so if it
+/// has yielded before, or is not an elector. It learns of this copy only from the claim.
+fn holder_lacks_claim(state: &State, held: &Key, failover: &FailoverProgress, epoch: &Epoch) -> bool {
+    let holder = &epoch.region;
+
+    epoch.generation() >= failover.resolution
+        && state.is_member(holder)
+        && state.peer(holder).is_some()
+        && state.outbox_row(holder, &held.name.into()).is_none()
+        && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL)
 }

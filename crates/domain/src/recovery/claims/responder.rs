@@ -1,6 +1,6 @@
 //! Responds to another region's claim.
 
-use super::claim_rules::{ClaimRule, classify_claim, earlier_takeover};
+use super::claim_rules::{ClaimRule, classify_claim};
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{MANAGEMENT_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
 use crate::limits::REPLICAS_PER_KEY_MAX;
@@ -71,10 +71,8 @@ pub(crate) fn respond_to_claim(
         (ClaimRule::WrongResolution, _) => wrong_resolution(state, claim),
         (ClaimRule::NotMember, _) => refused(format!("{from} is not a member of the council")),
         (ClaimRule::Fenced, _) => refused(format!("{own} is fenced and cannot respond to claims")),
-        (ClaimRule::NoCopy, _) => match earlier_takeover(state, name, claim) {
-            Some(stamp) => AcceptOutcome::Stale { stamp },
-            None => yielded(Incarnation::UNKNOWN),
-        },
+        (ClaimRule::AlreadyTakenOver(stamp), _) => AcceptOutcome::Stale { stamp },
+        (ClaimRule::NoCopy, _) => yielded(Incarnation::UNKNOWN),
         (ClaimRule::KeyDeleted | ClaimRule::RestoredNotWanted | ClaimRule::CopyNotProven, _) => {
             AcceptOutcome::Gone {
                 incarnation: claim.incarnation,
