@@ -130,7 +130,8 @@ pub(super) fn accept_imports(
     }
 }
 
-/// Merges the terms in a replica's report. A replica that has never been the primary can only have deleted material.
+/// Merges the terms in a replica's report. A replica that has never been the primary can only have deleted
+/// material. A former primary may also have acknowledged another replica's deletion during its handover.
 pub(super) fn accept_reported_terms(
     state: &State,
     changes: &mut Changes,
@@ -140,14 +141,19 @@ pub(super) fn accept_reported_terms(
     let Some(held) = key_after(state, changes, &report.key).filter(|key| key.is_protected_import()) else {
         return;
     };
+    let was_primary = held
+        .link()
+        .is_some_and(|link| link.former_primaries.contains(&report.from));
     let may_have_imported = held
         .multi_region
         .as_ref()
         .is_some_and(|copy| may_have_diverged(state, &report.from, &copy.takeovers));
-    let is_own_deletion =
-        |term: &ImportTerm| term.author == report.from_incarnation && term.until == ImportTerm::DELETED;
+    let is_plausible_deletion = |term: &ImportTerm| {
+        let is_passed_on = was_primary && !term.is_superseded;
+        term.until == ImportTerm::DELETED && (term.author == report.from_incarnation || is_passed_on)
+    };
     let mut accepted = terms.to_vec();
-    accepted.retain(|term| may_have_imported || is_own_deletion(term));
+    accepted.retain(|term| may_have_imported || is_plausible_deletion(term));
 
     let mut key = Key::clone(&held);
     merge_terms(state, &mut key, &accepted);

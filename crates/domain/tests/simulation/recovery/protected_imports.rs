@@ -263,6 +263,32 @@ fn deletion_at_either_side_wins_until_the_next_import() {
 }
 
 #[test]
+fn former_successor_passes_on_a_deletion_that_it_accepted_during_the_failback() {
+    let mut world = installation(1, 3, None);
+    for here in [OWNER, PARTNER] {
+        world.protect(here, true).unwrap();
+    }
+    world.converge();
+
+    // A key that the successor has created has no takeover in its record.
+    promote(&mut world, OWNER, [1, 2]);
+    let key = world.create_external_key(PARTNER, OWNER).unwrap();
+    import(&mut world, PARTNER, key, SECRET, None).unwrap();
+    bring_back(&mut world);
+
+    // The owner has taken the role, but the third site still reports to the successor, and is then cut off.
+    world.give_back(PARTNER);
+    world.deliver_due(PARTNER, OWNER);
+    delete_material(&mut world, 2, key);
+    world.deliver_due(2, PARTNER);
+    world.regions[2].cut_off = true;
+    assert_eq!(states(&world, &key)[OWNER], Some(Enabled));
+
+    run_rounds(&mut world);
+    assert_eq!(states(&world, &key)[OWNER], Some(PendingImport));
+}
+
+#[test]
 fn restore_does_not_bring_back_deleted_material() {
     let (mut world, key, backups) = imported(None);
     delete_material(&mut world, OWNER, key);
