@@ -266,3 +266,6 @@ pub const REJOIN_AFTER_HANDOVER_LEVEL: u32 = 14;
 
 /// A region does not yield a role that was taken before it deleted its copy.
 pub const SINGLE_TAKEOVER_LEVEL: u32 = 14;
+
+/// The tombstone of a protected key keeps its handover proofs, for a partner that has missed a failback.
+pub const MISSED_FAILBACK_LEVEL: u32 = 14;

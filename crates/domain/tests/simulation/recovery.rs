@@ -6,6 +6,7 @@ mod grants;
 pub(crate) mod kmip_objects;
 mod kmip_searches;
 pub(crate) mod lost_primary;
+mod missed_deletions;
 mod protected_imports;
 mod protected_keys;
 mod recovered_keys;

@@ -9,7 +9,7 @@
 
 use crate::commands::Outcome;
 use crate::commands::import::deletion::{Cause, delete_materials};
-use crate::feature_level::{DELETION_NOTICES_LEVEL, TOMBSTONE_HISTORY_LEVEL};
+use crate::feature_level::{DELETION_NOTICES_LEVEL, MISSED_FAILBACK_LEVEL, TOMBSTONE_HISTORY_LEVEL};
 use crate::limits::{
     ANSWER_RETENTION_MS, ANSWERS_PER_PULSE_MAX, EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_PULSE_MAX,
     KEYS_PER_PULSE_MAX, LOG_TIME_LAG_MS_MAX, READINGS_PER_PULSE_MAX,
@@ -170,8 +170,10 @@ fn tombstone(state: &State, key: &Key, log_time: Timestamp) -> Option<Tombstone>
         Role::Primary => None,
     };
     let may_relay = key.is_replica() && state.has_level(TOMBSTONE_HISTORY_LEVEL);
-    // A partner that has missed the failover needs the proofs to accept a successor's notice.
-    let needs_proofs = may_relay || !multi_region.abandoned.is_empty() || state.has_dismissed_owner(key);
+    // A partner that has missed a failover needs the proofs to accept a successor's notice. If it has
+    // missed a failback, the other partners relay them once the owner is lost.
+    let is_protected = key.owner().is_some() && state.has_level(MISSED_FAILBACK_LEVEL);
+    let needs_proofs = may_relay || is_protected || !multi_region.abandoned.is_empty();
 
     Some(Tombstone {
         key: key.name,

@@ -91,7 +91,7 @@ pub struct Tombstone {
     pub deleted_at: Timestamp,
     /// For a deleted primary, the regions that have not acknowledged a notice: abandoned replicas, each with
     /// its incarnation, and other council members, with [`Incarnation::ALL`], that must learn of the
-    /// deletion. For a deleted replica, the regions that must learn of a handover, with [`Incarnation::NONE`].
+    /// deletion. For any deleted copy, the regions that must learn of a handover, with [`Incarnation::NONE`].
     pub abandoned: BTreeMap<RegionName, Incarnation>,
     /// The handover proofs that lead to the copy's last epoch. They accompany those notices.
     pub proofs: Vec<HandoverProof>,

@@ -10,6 +10,7 @@ use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{RecordId, Role, SharedRecord};
 use kms_domain::multi_region::shared_record;
+use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
 use std::collections::BTreeSet;
 
@@ -38,6 +39,7 @@ impl World {
             if round == ROUNDS_MAX / 2 {
                 self.upgrade_where_users_are_refused();
                 self.upgrade_regions_that_refuse_disputes();
+                self.wait_for_discarded_owners();
             }
         }
         panic!(
@@ -67,6 +69,19 @@ impl World {
             if self.refuses_disputes(here) {
                 self.raise_level(here, KEPT_REVOCATIONS_LEVEL);
             }
+        }
+    }
+
+    /// Lets the waiting period pass if a restored owner has discarded a protected key. A partner that has
+    /// yielded to that copy cannot take the key over before it is deleted.
+    fn wait_for_discarded_owners(&mut self) {
+        let has_discarded = |region: &SimRegion| {
+            let mut keys = region.state.keys();
+            keys.any(|key| key.owner() == Some(&region.name) && key.was_destroyed())
+        };
+
+        if self.regions.iter().any(has_discarded) {
+            self.now_ms += 31 * DAY_MS;
         }
     }
 

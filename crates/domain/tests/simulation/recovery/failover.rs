@@ -315,7 +315,7 @@ fn replicated() -> (World, KeyName) {
 }
 
 /// Cuts off a region and passes a resolution that declares it lost. No region has adopted the resolution yet.
-fn declare_lost(world: &mut World, lost: usize, order: [usize; 2]) {
+pub(crate) fn declare_lost(world: &mut World, lost: usize, order: [usize; 2]) {
     world.regions[lost].cut_off = true;
     let names = [order[0], order[1], lost].map(|here| world.regions[here].name.clone());
     *world.resolve(&order, vec![names[2].clone()]) = names.to_vec();
