@@ -264,7 +264,7 @@ pub const PROTECTED_IMPORTS_LEVEL: u32 = 14;
 /// A returning copy rejoins at the current primary, even if the role moves on before its claim arrives.
 pub const REJOIN_AFTER_HANDOVER_LEVEL: u32 = 14;
 
-/// A region does not yield a role that was taken before it deleted its copy.
+/// A region without a copy does not yield if the key has had a primary since the claim's resolution.
 pub const SINGLE_TAKEOVER_LEVEL: u32 = 14;
 
 /// The tombstone of a protected key keeps its handover proofs, for a partner that has missed a failback.

@@ -47,6 +47,12 @@ impl State {
             .is_some_and(|newest| newest.motion.is_break_glass())
     }
 
+    /// Whether any resolution was decided without a majority.
+    pub(crate) fn has_used_break_glass(&self) -> bool {
+        let mut resolutions = self.resolutions.values();
+        resolutions.any(|resolution| resolution.motion.is_break_glass())
+    }
+
     /// Whether `region` was readmitted as a new incarnation, and so may have forgotten decisions from before
     /// its loss.
     pub(crate) fn was_restored(&self, region: &RegionName) -> bool {

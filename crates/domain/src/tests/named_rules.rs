@@ -50,15 +50,16 @@ fn every_named_rule_is_reached_and_gives_its_response() {
 }
 
 #[test]
-fn tombstone_from_before_the_resolution_does_not_prevent_a_yield() {
-    let resolved_later = taken_over().with_loss(|motion| motion.time = motion.time.plus_days(1));
+fn time_of_a_tombstone_matters_only_after_a_split_brain() {
+    for (second_operator, expected) in [(None, "AlreadyTakenOver"), (Some("bob"), "NoCopy")] {
+        let resolved_later = taken_over().with_loss(|motion| {
+            motion.time = motion.time.plus_days(1);
+            motion.second_operator = second_operator.map(Into::into);
+        });
 
-    assert!(
-        resolved_later
-            .claim(unchanged)
-            .rules
-            .contains(&("ClaimRule", "NoCopy"))
-    );
+        let rules = resolved_later.claim(unchanged).rules;
+        assert!(rules.contains(&("ClaimRule", expected)), "{rules:?}");
+    }
 }
 
 fn unchanged<T>(_: &mut T) {}

@@ -26,10 +26,7 @@ pub(crate) fn may_add_grants(state: &State, key: &Key, sender: &RegionName) -> b
     }
 
     // After a split brain, the winning side does not know which sites managed the key on the other side.
-    let had_split_brain = state
-        .resolutions
-        .values()
-        .any(|resolution| resolution.motion.is_break_glass());
+    let had_split_brain = state.has_used_break_glass();
     let was_erased_here = state.tombstone(&key.name).is_some();
     had_split_brain
         || was_erased_here

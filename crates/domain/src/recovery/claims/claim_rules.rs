@@ -174,9 +174,11 @@ fn may_report_deletion(
 fn earlier_takeover(state: &State, name: &KeyName, claim: &Claim) -> Option<RecordStamp> {
     let tombstone = state.tombstone(name)?;
     let stamp = &tombstone.stamp;
-    // An older tombstone may stem from the losing side of a split brain, which used the same resolution number.
-    let is_recent = tombstone.deleted_at >= state.resolution(claim.resolution)?.motion.time;
-    let is_taken = is_recent && stamp.epoch.generation() == claim.resolution && *stamp > claim.stamp;
+
+    // The losing side of a split brain may have used the same resolution number. Only the time can show that.
+    let is_older = tombstone.deleted_at < state.resolution(claim.resolution)?.motion.time;
+    let may_be_void = is_older && state.has_used_break_glass();
+    let is_taken = !may_be_void && stamp.epoch.generation() == claim.resolution && *stamp > claim.stamp;
 
     (is_taken && state.has_level(SINGLE_TAKEOVER_LEVEL)).then(|| stamp.clone())
 }
