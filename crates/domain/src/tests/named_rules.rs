@@ -5,7 +5,8 @@ mod scene;
 use crate::RULE_TABLES;
 use crate::feature_level::DECLINES_LEVEL;
 use crate::model::multi_region::AcceptOutcome;
-use crate::model::recovery::{Abandonment, Claim};
+use crate::model::recovery::{Abandonment, Claim, Yield};
+use crate::state::copies::current_failover;
 use crate::vocabulary::{Incarnation, KeySpec, first_counter};
 use scene::{
     AFTER_LOSS, HERE, LOST, NEW_MATERIAL, OTHER_COPY, OWN_COPY, Observation, PEER, PEER_COPY, REVISION,
@@ -34,7 +35,7 @@ fn every_named_rule_is_reached_and_gives_its_response() {
         };
         let covered: Vec<&str> = cases.iter().map(|(rule, ..)| *rule).collect();
         assert_eq!(covered, table.rules, "the cases of {}", table.decision);
-        for (rule, expected, Observation { rules, response }) in cases {
+        for (rule, expected, Observation { rules, response, .. }) in cases {
             let response = response
                 .map(|response| format!("{response:?}"))
                 .unwrap_or_default();
@@ -59,6 +60,32 @@ fn time_of_a_tombstone_matters_only_after_a_split_brain() {
 
         let rules = resolved_later.claim(unchanged).rules;
         assert!(rules.contains(&("ClaimRule", expected)), "{rules:?}");
+    }
+}
+
+#[test]
+fn claim_is_sent_to_the_member_that_holds_the_role() {
+    let has_yielded = || {
+        let yielded = Yield {
+            incarnation: OTHER_COPY,
+            signature: [0; 64].into(),
+        };
+        Scene::orphan().with_claim(|own| own.yielded_by = [(name(LOST), yielded)].into())
+    };
+
+    // The holder has returned, so it is not an elector.
+    for scene in [
+        Scene::orphan().claiming(),
+        has_yielded(),
+        has_yielded().with_outbox_row(LOST),
+    ] {
+        let stamp = stamp(AFTER_LOSS + 1, LOST, REVISION);
+        let state = scene.receipt(OWN_COPY, AcceptOutcome::Stale { stamp }).state;
+
+        let key = state.keys().next().expect("the orphan");
+        let failover = current_failover(&state, key).expect("its claim");
+        assert!(state.outbox_row(&name(LOST), &key.name.into()).is_some());
+        assert!(failover.yielded_by.is_empty());
     }
 }
 

@@ -173,14 +173,15 @@ pub(crate) fn apply_claim_receipt(
     advance_claim(state, region, held, failover, time, changes);
 }
 
-/// Whether a member has held the role at `epoch` since the claim's resolution, and has no claim queued. That is so if it
-/// has yielded before, or is not an elector. It learns of this copy only from the claim.
+/// Whether a member has held the role at `epoch` since the claim's resolution, but is not sent the claim,
+/// because it has yielded or is not an elector. It learns of this copy only from the claim.
 fn holder_lacks_claim(state: &State, held: &Key, failover: &FailoverProgress, epoch: &Epoch) -> bool {
     let holder = &epoch.region;
+    let is_queued = state.outbox_row(holder, &held.name.into()).is_some();
 
     epoch.generation() >= failover.resolution
         && state.is_member(holder)
         && state.peer(holder).is_some()
-        && state.outbox_row(holder, &held.name.into()).is_none()
+        && (failover.yielded_by.contains_key(holder) || !is_queued)
         && state.has_level(REJOIN_AFTER_HANDOVER_LEVEL)
 }

@@ -14,14 +14,14 @@ use crate::model::multi_region::{
     Receipt, RecordStamp, ReplicaCreation, Role, SharedRecord, Shipment, ShipmentBody, Tombstone,
 };
 use crate::model::recovery::{Abandonment, Claim, FailoverProgress, Loss};
-use crate::model::rows::Region;
+use crate::model::rows::{OutboxRow, Region};
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
 use crate::multi_region::shared_record;
 use crate::named_rules::coverage::{ReachedRules, rules_reached_by};
 use crate::tests::replicating::{pair, peer};
 use crate::tests::test_region::{START, TestRegion, account, make_multi_region, material};
 use crate::vocabulary::{Epoch, Incarnation, MaterialId, RegionName, first_counter};
-use crate::{Command, Reply, Row, RowKey};
+use crate::{Command, Reply, Row, RowKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -91,6 +91,8 @@ pub(super) struct Observation {
     pub(super) rules: ReachedRules,
     /// The response, if the command was a shipment.
     pub(super) response: Option<AcceptOutcome>,
+    /// The state after the command.
+    pub(super) state: State,
 }
 
 /// The parts of a shipped record that a case may change.
@@ -303,6 +305,16 @@ impl Scene {
         self.with_copy(|copy| copy.failover = Some(Box::new(failover)))
     }
 
+    pub(super) fn with_outbox_row(self, peer: &str) -> Self {
+        let row = OutboxRow {
+            peer: name(peer),
+            record: self.key.into(),
+            since: START,
+            refusal: None,
+        };
+        self.with_row(Row::Outbox(Arc::new(row)))
+    }
+
     pub(super) fn with_tombstone(self, incarnation: Incarnation, stamp: RecordStamp) -> Self {
         let tombstone = Tombstone {
             key: self.key,
@@ -344,7 +356,11 @@ impl Scene {
                 response = Some(outcome);
             }
         });
-        Observation { rules, response }
+        Observation {
+            rules,
+            response,
+            state: self.region.state,
+        }
     }
 
     fn accept(self, body: ShipmentBody<WrappedMaterial>) -> Observation {
