@@ -30,8 +30,8 @@ named_rules! {
         NotMember,
         /// This region is rolled back or awaits readmission. Refuse.
         Fenced,
-        /// The claimant's copy is restored or protected, and a tombstone here shows that the key was deleted everywhere.
-        /// Reply `Gone`.
+        /// A tombstone here shows that the key was deleted everywhere. The claimant's copy is restored or
+        /// protected, or the next rule would apply. Reply `Gone`.
         KeyDeleted,
         /// This region has no copy, and a tombstone shows that the key has had a primary since the claim's
         /// resolution. Reply `Stale`, because a yield would allow a second takeover in that epoch.
@@ -161,7 +161,7 @@ fn may_report_deletion(
     claim: &Claim,
 ) -> bool {
     if name.key_id.is_multi_region() {
-        return claim.unconfirmed;
+        return claim.unconfirmed || earlier_takeover(state, name, claim).is_some();
     }
     state.tombstone(name).is_some_and(|ended| {
         let owner = &ended.stamp.epoch.region;

@@ -3,11 +3,11 @@
 //! if its key was deleted long before.
 
 use super::failover::{promote, rotate, run_rounds};
-use super::restored_together::{role, world};
+use super::restored_together::{destroy, role, world};
 use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use crate::simulation::multi_region::handovers::key_of;
+use crate::simulation::multi_region::handovers::{copy, key_of};
 use crate::simulation::seeds;
 use kms_domain::Command;
 use kms_domain::model::command::AbandonReplicas;
@@ -69,6 +69,33 @@ fn abandoned_former_primary_follows_its_successor_on_return() {
     assert_eq!(copy_in(2).current_material, Some(material));
     assert_eq!(role(&world, 0, &key), Some(Role::Replica));
     assert!(copy_in(0).deletion.is_some());
+}
+
+#[test]
+fn abandoned_former_primary_stops_seeking_the_role_of_a_deleted_key() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    promote(&mut world, 0, [2, 1]);
+    let (region, keys) = (world.regions[0].name.clone(), vec![key]);
+    let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
+    world.propose_now(2, abandon).unwrap();
+    let incarnation = copy(&world, 0, &key).incarnation;
+    world.regions[0].abandoned_copies.insert((key, incarnation));
+
+    for here in [1, 2] {
+        destroy(&mut world, here, &key);
+        run_rounds(&mut world);
+    }
+
+    world.heal(NetworkQuality::RELIABLE);
+    run_rounds(&mut world);
+    let returned = &world.regions[0].state;
+    assert!(returned.has_settled());
+    assert!(returned.key(&key).unwrap().deletion.is_some());
+
+    world.now_ms += 31 * DAY_MS;
+    world.converge();
+    assert_eq!(role(&world, 0, &key), None);
 }
 
 fn run(seed: u64) -> EventCounts {

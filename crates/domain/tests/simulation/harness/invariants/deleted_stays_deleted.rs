@@ -27,8 +27,9 @@ impl Invariant for DeletedStaysDeleted {
         for (before, after) in key_changes(entry) {
             if let Some((key, copy)) = after.and_then(|k| Some((k, k.multi_region.as_deref()?))) {
                 let copy_id = (here.clone(), key.name, copy.incarnation);
-                // An abandoned replica learns of the deletion late, and changes no shared state meanwhile.
-                let is_late = entry.here.is_abandoned(&key.name) && copy.role == Role::Replica;
+                // An abandoned copy learns of the deletion late, and changes no shared state meanwhile.
+                let has_role = copy.role == Role::Primary && entry.here.state.ended_by(&copy.epoch).is_none();
+                let is_late = entry.here.is_abandoned(&key.name) && !has_role;
                 if self.deleted_copies.contains(&copy_id) || (self.keys.contains(&key.name) && !is_late) {
                     return Err(format!("deleted key {} reappeared in {here}", key.name.key_id));
                 }
