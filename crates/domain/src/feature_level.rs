@@ -269,3 +269,6 @@ pub const SINGLE_TAKEOVER_LEVEL: u32 = 14;
 
 /// The tombstone of a protected key keeps its handover proofs, for a partner that has missed a failback.
 pub const MISSED_FAILBACK_LEVEL: u32 = 14;
+
+/// A claimant that has followed a newer record since its claim ignores the reply that its copy was deleted.
+pub const OUTDATED_DELETION_REPORTS_LEVEL: u32 = 14;

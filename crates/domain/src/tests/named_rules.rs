@@ -89,6 +89,17 @@ fn claim_is_sent_to_the_member_that_holds_the_role() {
     }
 }
 
+#[test]
+fn restored_copy_is_not_discarded_for_a_record_that_it_has_replaced() {
+    for (revision, is_discarded) in [(REVISION - 1, false), (REVISION, true)] {
+        let claimed = Some(stamp(1, LOST, revision));
+        let restored = Scene::orphan().claiming().restored();
+        let state = restored.receipt_for(claimed, OWN_COPY, gone(OWN_COPY)).state;
+
+        assert_eq!(state.keys().any(|key| key.was_destroyed()), is_discarded);
+    }
+}
+
 fn unchanged<T>(_: &mut T) {}
 
 fn querying(claim: &mut Claim) {

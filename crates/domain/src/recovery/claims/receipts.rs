@@ -1,7 +1,9 @@
 //! Applies a peer's receipt for an orphan's claim or record.
 
 use super::claimant::{advance_claim, schedule_stale_copy_deletion};
-use crate::feature_level::{DELETION_NOTICES_LEVEL, REJOIN_AFTER_HANDOVER_LEVEL};
+use crate::feature_level::{
+    DELETION_NOTICES_LEVEL, OUTDATED_DELETION_REPORTS_LEVEL, REJOIN_AFTER_HANDOVER_LEVEL,
+};
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, Receipt};
 use crate::model::protocol_text::{RetryReason, StoredReason};
@@ -47,13 +49,14 @@ named_rules! {
         /// region's record arrives. If a third member holds the role, also send it the claim, and drop its
         /// earlier yield.
         RoleAlreadyHeld(&'a Epoch),
-        /// The receipt belongs to an earlier resolution or another incarnation, or does not concern a claim.
-        /// Change nothing.
+        /// The receipt belongs to an earlier resolution or another incarnation, or does not concern a claim,
+        /// or says `Gone` for an older record than the copy has by now. Change nothing.
         Ignored,
     }
 }
 
 fn classify_claim_receipt<'a>(
+    state: &State,
     held: &Key,
     failover: &FailoverProgress,
     receipt: &'a Receipt,
@@ -62,7 +65,15 @@ fn classify_claim_receipt<'a>(
     let is_own = |incarnation: Incarnation| copy.is_some_and(|copy| copy.incarnation == incarnation);
     let behind = failover.behind.get(&receipt.from);
     let is_for_record = behind == Some(&receipt.incarnation);
+    // A peer's tombstone covers only the records up to its own, and a newer one may be of a recovered key.
+    let is_outdated = copy
+        .zip(receipt.stamp.as_ref())
+        .is_some_and(|(copy, claimed)| *claimed < copy.stamp())
+        && !is_for_record
+        && state.has_level(OUTDATED_DELETION_REPORTS_LEVEL);
+
     match &receipt.outcome {
+        AcceptOutcome::Gone { .. } if is_outdated => ClaimReceiptRule::Ignored,
         AcceptOutcome::Yielded {
             resolution,
             incarnation,
@@ -109,7 +120,7 @@ pub(crate) fn apply_claim_receipt(
     let from = &receipt.from;
     let record = held.name.into();
 
-    let rule = classify_claim_receipt(held, &failover, receipt);
+    let rule = classify_claim_receipt(state, held, &failover, receipt);
     rule.mark_reached();
     match rule {
         ClaimReceiptRule::Yielded(yielded) => {

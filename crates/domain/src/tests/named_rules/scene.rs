@@ -442,10 +442,21 @@ impl Scene {
 
     /// The peer responds to a shipment that named `incarnation` and the current stamp of the copy here.
     pub(super) fn receipt(self, incarnation: Incarnation, outcome: AcceptOutcome) -> Observation {
+        let stamp = self.region.key(self.key).multi_region.map(|copy| copy.stamp());
+        self.receipt_for(stamp, incarnation, outcome)
+    }
+
+    /// The peer responds to a shipment that had the record `stamp`.
+    pub(super) fn receipt_for(
+        self,
+        stamp: Option<RecordStamp>,
+        incarnation: Incarnation,
+        outcome: AcceptOutcome,
+    ) -> Observation {
         let receipt = Receipt {
             from: name(PEER),
             key: self.key,
-            stamp: self.region.key(self.key).multi_region.map(|copy| copy.stamp()),
+            stamp,
             incarnation,
             returned: None,
             materials_held: vec![MATERIAL],
