@@ -289,7 +289,7 @@ fn delete_and_recover(world: &mut World) -> usize {
 /// A restored successor has one site's yield. The other site takes the role, gives it to the first, and is released.
 #[test]
 fn released_site_does_not_yield_a_role_that_it_has_taken() {
-    run_seed(5_129, &mut run_randomly, &mut Coverage::default());
+    run_seed(5_129, &mut run_randomly, &mut Coverage::default()).assert_history(0x40c1_d2d6_69f5_660e);
 }
 
 pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
@@ -301,7 +301,7 @@ pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
 }
 
 /// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
-pub(super) fn run_seed(seed: u64, workload: &mut impl FnMut(&mut World), coverage: &mut Coverage) {
+pub(super) fn run_seed(seed: u64, workload: &mut impl FnMut(&mut World), coverage: &mut Coverage) -> World {
     let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
     let mut world = installation(seed, regions, witness);
     world.allows_split_brain = regions == 2;
@@ -337,6 +337,7 @@ pub(super) fn run_seed(seed: u64, workload: &mut impl FnMut(&mut World), coverag
     fail_back(&mut world);
     pass_a_month(&mut world);
     assert_protected(&world);
+    world
 }
 
 fn run_randomly(world: &mut World) {

@@ -13,9 +13,17 @@ fn imported_keys_keep_the_invariants_and_converge() {
 /// These seeds lose or restore a site at rare moments, which the default seeds do not reach.
 #[test]
 fn sites_converge_in_rare_orders() {
-    for seed in [921, 3_854, 3_886, 4_261, 5_420, 5_876] {
+    for (seed, fingerprint) in [
+        (921, 0x46c4_aec6_ef73_cb22),
+        (3_854, 0x32ee_3da4_6846_0c37),
+        (3_886, 0xa8a2_b06c_eec6_11aa),
+        (4_261, 0x7263_8bae_1fd3_ec15),
+        (5_420, 0xfe8c_3992_0dbd_c914),
+        (5_876, 0x7ac3_e086_b2fc_a2fb),
+        (7_101, 0x997c_559a_624f_3011),
+    ] {
         let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
-        run_seed(seed, &mut workload, &mut Coverage::default());
+        run_seed(seed, &mut workload, &mut Coverage::default()).assert_history(fingerprint);
     }
 }
 
