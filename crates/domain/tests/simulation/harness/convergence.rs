@@ -13,6 +13,7 @@ use kms_domain::multi_region::shared_record;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The number of rounds within which the regions must converge.
 const ROUNDS_MAX: usize = 400;
@@ -72,15 +73,24 @@ impl World {
         }
     }
 
-    /// Lets the waiting period pass if a restored owner has discarded a protected key. A partner that has
-    /// yielded to that copy cannot take the key over before it is deleted.
+    /// Lets the waiting period pass if all queued records are of protected keys that a restored owner has
+    /// discarded. A partner that has yielded to such a copy cannot take the key over before it is deleted.
     fn wait_for_discarded_owners(&mut self) {
-        let has_discarded = |region: &SimRegion| {
-            let mut keys = region.state.keys();
-            keys.any(|key| key.owner() == Some(&region.name) && key.was_destroyed())
-        };
+        let mut discarded = Vec::new();
+        let mut queued = Vec::new();
+        for region in &self.regions {
+            let is_discarded = |key: &&Arc<Key>| key.owner() == Some(&region.name) && key.was_destroyed();
+            discarded.extend(region.state.keys().filter(is_discarded).map(|key| key.name));
+            for peer in region.state.peers() {
+                queued.extend(region.state.outbox_of(&peer.name, None).map(|row| row.record));
+            }
+        }
 
-        if self.regions.iter().any(has_discarded) {
+        let is_waiting = |record: &RecordId| {
+            let mut keys = discarded.iter();
+            keys.any(|key| *record == RecordId::Key(*key) || record.key_of_grants() == Some(*key))
+        };
+        if !queued.is_empty() && queued.iter().all(is_waiting) {
             self.now_ms += 31 * DAY_MS;
         }
     }
