@@ -265,6 +265,7 @@ pub const PROTECTED_IMPORTS_LEVEL: u32 = 14;
 pub const REJOIN_AFTER_HANDOVER_LEVEL: u32 = 14;
 
 /// A region without a copy does not yield if the key has had a primary since the claim's resolution.
+/// An abandoned former primary therefore starts its waiting period without taking the role again.
 pub const SINGLE_TAKEOVER_LEVEL: u32 = 14;
 
 /// The tombstone of a protected key keeps its handover proofs, for a partner that has missed a failback.

@@ -4,7 +4,7 @@
 //! the region returns after all, it receives a notice and schedules its copy for deletion. The waiting period
 //! lets the key's owner object. The same notice informs council members that a key was deleted everywhere.
 
-use crate::feature_level::FORGOTTEN_ACTIONS_LEVEL;
+use crate::feature_level::{FORGOTTEN_ACTIONS_LEVEL, SINGLE_TAKEOVER_LEVEL};
 use crate::limits::PENDING_WINDOW_DAYS_DEFAULT;
 use crate::model::key::{Deletion, Key, KeyName};
 use crate::model::multi_region::{AcceptOutcome, Receipt, RecordStamp, Role, ShipmentBody, Tombstone};
@@ -18,7 +18,7 @@ use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::push_back;
 use crate::named_rules::named_rules;
-use crate::rules::keys::count_authz_change;
+use crate::rules::keys::{count_authz_change, start_waiting_period};
 use crate::state::copies::used_materials;
 use crate::vocabulary::{Epoch, Incarnation, RegionName, Timestamp};
 use crate::{Changes, State};
@@ -138,7 +138,14 @@ pub(crate) fn accept_abandonment(
             complete_handover(changes, &mut key, offered, time);
             schedule_deletion(changes, held, key, time);
         }
-        NoticeRule::ScheduleDeletion(held) => schedule_deletion(changes, held, held.clone(), time),
+        NoticeRule::ScheduleDeletion(held) => {
+            // A lost primary may still be waiting for the deletion of replicas that are no longer its own.
+            let mut key = held.clone();
+            if state.has_level(SINGLE_TAKEOVER_LEVEL) {
+                start_waiting_period(&mut key, time);
+            }
+            schedule_deletion(changes, held, key, time);
+        }
     }
     AcceptOutcome::Gone {
         incarnation: notice.incarnation,

@@ -3,7 +3,7 @@
 //! if its key was deleted long before.
 
 use super::failover::{promote, rotate, run_rounds};
-use super::restored_together::{destroy, role, world};
+use super::restored_together::{delete, destroy, role, world};
 use crate::simulation::harness::event_counts::EventCounts;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -73,29 +73,35 @@ fn abandoned_former_primary_follows_its_successor_on_return() {
 
 #[test]
 fn abandoned_former_primary_stops_seeking_the_role_of_a_deleted_key() {
-    let mut world = world(1, 3);
-    let key = key_of(&mut world, 0);
-    promote(&mut world, 0, [2, 1]);
-    let (region, keys) = (world.regions[0].name.clone(), vec![key]);
-    let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
-    world.propose_now(2, abandon).unwrap();
-    let incarnation = copy(&world, 0, &key).incarnation;
-    world.regions[0].abandoned_copies.insert((key, incarnation));
+    for awaits_replicas in [false, true] {
+        let mut world = world(1, 3);
+        let key = key_of(&mut world, 0);
+        if awaits_replicas {
+            delete(&mut world, 0, &key);
+        }
 
-    for here in [1, 2] {
-        destroy(&mut world, here, &key);
+        promote(&mut world, 0, [2, 1]);
+        let (region, keys) = (world.regions[0].name.clone(), vec![key]);
+        let abandon = Command::AbandonReplicas(AbandonReplicas { region, keys });
+        world.propose_now(2, abandon).unwrap();
+        let incarnation = copy(&world, 0, &key).incarnation;
+        world.regions[0].abandoned_copies.insert((key, incarnation));
+
+        for here in [1, 2] {
+            destroy(&mut world, here, &key);
+            run_rounds(&mut world);
+        }
+
+        world.heal(NetworkQuality::RELIABLE);
         run_rounds(&mut world);
+        let returned = &world.regions[0].state;
+        assert!(returned.has_settled());
+        assert!(returned.key(&key).unwrap().deletion.is_some());
+
+        world.now_ms += 31 * DAY_MS;
+        world.converge();
+        assert_eq!(role(&world, 0, &key), None);
     }
-
-    world.heal(NetworkQuality::RELIABLE);
-    run_rounds(&mut world);
-    let returned = &world.regions[0].state;
-    assert!(returned.has_settled());
-    assert!(returned.key(&key).unwrap().deletion.is_some());
-
-    world.now_ms += 31 * DAY_MS;
-    world.converge();
-    assert_eq!(role(&world, 0, &key), None);
 }
 
 fn run(seed: u64) -> EventCounts {
