@@ -34,7 +34,8 @@ named_rules! {
         /// protected, or the next rule would apply. Reply `Gone`.
         KeyDeleted,
         /// This region has no copy, and a tombstone shows that the key has had a primary since the claim's
-        /// resolution. Reply `Stale`, because a yield would allow a second takeover in that epoch.
+        /// resolution. Reply `Stale`, because a yield would allow a second takeover in that epoch. If the
+        /// council has ever used break-glass, a tombstone that is older than the resolution does not count.
         AlreadyTakenOver(RecordStamp),
         /// This region has no copy. Yield without storing anything: no replica that was requested before the
         /// resolution can be created here any more.

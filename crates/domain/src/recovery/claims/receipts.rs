@@ -26,11 +26,11 @@ named_rules! {
         Yielded(Yield),
         /// The peer replied `Gone` for this copy, which is restored. Schedule its deletion. From feature
         /// level 10 the owner cannot cancel that. A partner's copy of a protected key is erased instead, but
-/// only if the key's own region has replied.
+        /// only if the key's own region has replied.
         RestoredCopyUnwanted,
         /// The peer replied `Gone` for this copy, so the role belongs to another one, or the key was
-        /// deleted. Record a yield to the peer, and retry after a back-off. A partner's copy of a protected
-        /// key is treated as in the previous rule.
+        /// deleted. Record a yield to the peer, and retry after a back-off. A partner erases its copy of a
+        /// protected key instead, if the owner has replied.
         ClaimantUnknown,
         /// The peer wants this copy's materials first. Send it the record instead of the claim. The proposer has
         /// checked that the peer is known or proven to have a copy.
