@@ -26,7 +26,7 @@
 //!
 //! Every new command, stored field and changed rule belongs to the one unreleased level, [`FEATURE_LEVEL`].
 //! Add a constant for it at the end of this file. That level's rules and golden files may change until it is
-//! released; the release then sets [`NEWEST_RELEASED_LEVEL`] to it.
+//! released. The first commit after the release sets [`NEWEST_RELEASED_LEVEL`] to it.
 //!
 //! Two other tables refer to these numbers: [`every_command!`](crate::every_command) gives the level of each
 //! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
