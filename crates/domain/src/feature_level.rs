@@ -19,7 +19,7 @@
 //! | 11 | 0.3.0 | Custom key stores, last use of credentials, published endpoints, the audit journal |
 //! | 12 | 0.4.0 | Continuous backup, KMIP objects, grants for encapsulation, replicas after a split brain |
 //! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
-//! | 14 | unreleased | Everything added since 0.5.0 |
+//! | 14 | 0.6.0 | Merged revocations, management at a successor, protected grants and imports, retirement |
 //!
 //! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
 //! The rules of a released level never change, because stored logs are replayed with them.
