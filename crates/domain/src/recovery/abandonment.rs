@@ -74,7 +74,7 @@ named_rules! {
         /// This copy is the primary, and no resolution has ended its epoch. Refuse.
         PrimaryHere,
         /// No other rule applies. Schedule the copy's deletion, keeping any existing schedule, and reply
-        /// `Gone`.
+        /// `Gone`. From feature level 14, a deletion that was waiting for replicas starts its waiting period.
         ScheduleDeletion(&'a Key),
     }
 }

@@ -73,7 +73,7 @@ fn claim_is_sent_to_the_member_that_holds_the_role() {
         Scene::orphan().with_claim(|own| own.yielded_by = [(name(LOST), yielded)].into())
     };
 
-    // The holder has returned, so it is not an elector.
+    // The holder was declared lost, so it is a member but not an elector.
     for scene in [
         Scene::orphan().claiming(),
         has_yielded(),
