@@ -20,6 +20,7 @@
 //! | 12 | 0.4.0 | Continuous backup, KMIP objects, grants for encapsulation, replicas after a split brain |
 //! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
 //! | 14 | 0.6.0 | Merged revocations, management at a successor, protected grants and imports, retirement |
+//! | 15 | 0.7.0 | A call for each question between regions |
 //!
 //! Every level stays supported: `kmsctl region raise-feature-level --to N` can leave a region at any of them.
 //! The rules of a released level never change, because stored logs are replayed with them.
@@ -32,10 +33,10 @@
 //! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
 
 /// The newest feature level that this version supports.
-pub const FEATURE_LEVEL: u32 = 14;
+pub const FEATURE_LEVEL: u32 = 15;
 
 /// The newest feature level that a release supports. The rules and formats up to this level are frozen.
-pub const NEWEST_RELEASED_LEVEL: u32 = 13;
+pub const NEWEST_RELEASED_LEVEL: u32 = 14;
 
 // At most one level is unreleased.
 const _: () = assert!(matches!(FEATURE_LEVEL - NEWEST_RELEASED_LEVEL, 0 | 1));
