@@ -169,6 +169,7 @@ impl LegacyResponses {
             split_brain: self.losses.iter().any(|losses| losses.unsettled.contains(name)),
             lag_ms,
             witness: false,
+            feature_level: None,
             primary_keys: None,
             home_accounts: None,
             region: identity.name,

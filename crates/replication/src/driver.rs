@@ -239,6 +239,12 @@ impl Handle {
         self.heartbeat(region)?.feature_level()
     }
 
+    /// Whether a paired region has responded to this node since it started, at a level that this release serves.
+    pub fn has_responded(&self, region: &RegionName) -> bool {
+        self.feature_level(region)
+            .is_some_and(|level| !kms_proto::floor::is_below_floor(level))
+    }
+
     /// Returns the last failure to ship one key. Refusals by the peer are recorded in the state instead.
     pub fn key_failure(&self, region: &RegionName, key: &KeyName) -> Option<Failure> {
         self.shared.board.failure_of(region, &RecordId::Key(*key))

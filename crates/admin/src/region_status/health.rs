@@ -193,6 +193,7 @@ impl AdminCall {
             council_member: state.is_member(&peer.name),
             lost: state.is_lost(&peer.name),
             witness: peer.is_witness,
+            feature_level: self.replication.feature_level(&peer.name),
             split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
             lag_ms: self
                 .replication
