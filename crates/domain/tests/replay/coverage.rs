@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Write};
 use std::sync::Arc;
 
+/// Weight of a command that succeeds. It outweighs all other cases, because the logs must show every command.
+const SUCCESS_WEIGHT: usize = 100_000;
 /// Weight of a case in which the result depends on the feature level or on an injected fault.
 const RULE_WEIGHT: usize = 200;
 /// Weight of a command with one kind of result.
@@ -72,6 +74,9 @@ impl Coverage {
             }
         }
         cases.push((self.id(result), RESULT_WEIGHT));
+        if entry.applied.result.is_ok() {
+            cases.push((self.id(variant(&entry.proposal.command)), SUCCESS_WEIGHT));
+        }
         cases
     }
 

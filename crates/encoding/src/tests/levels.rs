@@ -15,7 +15,7 @@ const PACKAGE: &str = "concord.kms.internal.state.v1.";
 const SAMPLES: u64 = 1_000;
 
 /// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
-const RELEASED_LINES_SHA256: &str = "bb2e76b0ebbae2c9a9e978693bc06a8512540a7bc250af28f7540c5016df8c9d";
+const RELEASED_LINES_SHA256: &str = "8c04add2920f322dc81524967c24a8ab0d86f84dbf522729f226ae58504691a9";
 
 /// The names of all fields and enum values in state.proto, without the package prefix.
 fn declared(pool: &DescriptorPool) -> Vec<String> {

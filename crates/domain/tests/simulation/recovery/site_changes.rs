@@ -299,3 +299,18 @@ fn keys_of(world: &World, here: usize, owner: usize) -> Vec<KeyName> {
         .map(|key| key.name)
         .collect()
 }
+
+/// The random runs replace a dismissed site together with its log, so the replay tests record this one.
+#[test]
+fn dismissed_site_fences_itself() {
+    let (mut world, ..) = super::protected_keys::protected();
+    world.regions[0].cut_off = true;
+    declare_lost(&mut world, 0, false);
+    run_rounds(&mut world);
+    assert!(!world.regions[0].region().fenced);
+
+    dismiss(&mut world, 0);
+    let region = world.regions[0].region();
+    assert!(region.fenced);
+    assert_eq!(region.dismissed_by, Some(3));
+}

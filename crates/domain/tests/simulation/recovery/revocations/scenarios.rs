@@ -442,7 +442,10 @@ fn lost_revocations_that_are_applied_behind_the_fence_reach_the_partner() {
     assert_eq!(lost.len(), removed.len());
 
     restore(&mut world, 0, &backup);
-    world.regions[0].state.store_lost_revocations(lost);
+    let region = &mut world.regions[0];
+    region.state.store_lost_revocations(lost);
+    // A recorded log cannot produce these rows, so it continues from a snapshot that has them.
+    region.restores.insert(region.log.len(), region.state.clone());
     for id in 1..=removed.len() as u64 {
         let command = SettleLostRevocation { id, applies: true };
         world
