@@ -31,4 +31,5 @@ mod guarantees;
 mod player;
 mod recording;
 
+pub(crate) use format::{compress, create, decompress};
 pub(crate) use recording::save_candidate;

@@ -14,5 +14,6 @@ pub(crate) mod harness;
 pub(crate) mod multi_region;
 mod random_runs;
 pub(crate) mod recovery;
+mod unfinished;
 
 use crate::settings::seeds;

@@ -54,23 +54,32 @@ pub(super) fn golden_path(level: u32) -> PathBuf {
 }
 
 pub(super) fn read(path: &Path) -> io::Result<Vec<Log>> {
-    let mut bytes = Vec::new();
-    FrameDecoder::new(File::open(path)?).read_to_end(&mut bytes)?;
-    Ok(LogFile::decode(bytes.as_slice())?.logs)
+    Ok(LogFile::decode(decompress(path)?.as_slice())?.logs)
 }
 
 /// The content of a file that holds these logs.
 pub(super) fn encode(logs: Vec<Log>) -> Vec<u8> {
+    compress(&LogFile { logs }.encode_to_vec())
+}
+
+/// Reads a file that holds one LZ4 frame.
+pub(crate) fn decompress(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    FrameDecoder::new(File::open(path)?).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+pub(crate) fn compress(bytes: &[u8]) -> Vec<u8> {
     let info = FrameInfo::new()
         .block_size(BlockSize::Max4MB)
         .content_checksum(true);
     let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
-    encoder.write_all(&LogFile { logs }.encode_to_vec()).unwrap();
+    encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
 }
 
 /// Writes a new file. Fails with [`io::ErrorKind::AlreadyExists`] rather than overwrite one.
-pub(super) fn create(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn create(path: &Path, content: &[u8]) -> io::Result<()> {
     File::create_new(path)?.write_all(content)
 }
 

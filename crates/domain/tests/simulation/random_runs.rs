@@ -76,9 +76,8 @@ fn failover_does_not_generate_a_deleted_user_again() {
     }
 }
 
-/// Runs one seed until it has converged. A run that upgrades converges twice: with the mixed levels that it
-/// has reached, and after all regions were raised to the last level.
-pub(super) fn run(seed: u64, levels: Levels) -> World {
+/// Runs the random steps of one seed, and leaves their faults in place.
+pub(super) fn run_with_faults(seed: u64, levels: Levels) -> World {
     let regions = 2 + (seed % 3) as usize;
     let keys_max = 1 + (seed % 7) as usize;
     let steps = STEPS[(seed % 5) as usize];
@@ -92,6 +91,15 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
             world.upgrade_one_region();
         }
     }
+    world
+}
+
+/// Runs one seed until it has converged. A run that upgrades converges twice: with the mixed levels that it
+/// has reached, and after all regions were raised to the last level.
+pub(super) fn run(seed: u64, levels: Levels) -> World {
+    let mut world = run_with_faults(seed, levels);
+    let regions = world.regions.len();
+    let upgrades = matches!(levels, Levels::Range { first, last } if first < last);
     world.heal(NetworkQuality::RELIABLE);
     if upgrades {
         // Queued proposals may include an upgrade.

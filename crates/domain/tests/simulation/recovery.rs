@@ -8,7 +8,7 @@ mod kmip_searches;
 pub(crate) mod lost_primary;
 mod missed_deletions;
 mod protected_imports;
-mod protected_keys;
+pub(crate) mod protected_keys;
 mod recovered_keys;
 pub(crate) mod reformed_council;
 pub(crate) mod restored_alone;

@@ -108,9 +108,14 @@ impl World {
     /// Runs one round: every region applies a pulse, does its leader's background work and sends each due
     /// shipment once, and all messages are delivered. Returns true if no work was pending.
     pub(crate) fn round(&mut self) -> bool {
+        self.round_among(&Vec::from_iter(0..self.regions.len()))
+    }
+
+    /// Like [`Self::round`], where only the regions in `serving` do anything.
+    pub(crate) fn round_among(&mut self, serving: &[usize]) -> bool {
         self.now_ms += ROUND_MS;
         let mut idle = true;
-        for here in 0..self.regions.len() {
+        for here in serving.iter().copied() {
             self.pulse(here);
             idle &= self.regions[here].queue.is_empty();
             self.rotate_due(here);
@@ -118,7 +123,7 @@ impl World {
             self.settle_losses(here);
             idle &= !self.maintain_protection(here);
             self.commit_all(here);
-            for there in (0..self.regions.len()).filter(|there| *there != here) {
+            for there in serving.iter().copied().filter(|there| *there != here) {
                 idle &= self.drive_all(here, there) == 0;
             }
         }

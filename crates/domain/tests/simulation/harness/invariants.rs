@@ -99,6 +99,22 @@ impl Invariants {
         }
     }
 
+    /// The invariants that can be checked from the middle of a run, without knowing its earlier entries.
+    pub(crate) fn without_history() -> Self {
+        Self {
+            properties: vec![
+                Box::new(one_primary_per_epoch::OnePrimaryPerEpoch::default()),
+                Box::new(stamps_never_go_back::StampsNeverGoBack::default()),
+                Box::new(rotated_material_is_held::RotatedMaterialIsHeld),
+                Box::new(materials_only_grow::MaterialsOnlyGrow::default()),
+                Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
+                Box::new(regional_state_is_regional::RegionalStateIsRegional),
+                Box::new(indexes_match_rows::IndexesMatchRows),
+            ],
+            ciphertexts: CiphertextsDecrypt::default(),
+        }
+    }
+
     pub(crate) fn fork(&self) -> Self {
         Self {
             properties: self.properties.iter().map(|property| property.fork()).collect(),

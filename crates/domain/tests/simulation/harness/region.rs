@@ -43,6 +43,25 @@ pub(crate) struct Queued {
 }
 
 impl SimRegion {
+    /// A region that starts from its state after the log entry `applied`.
+    pub(crate) fn from_snapshot(state: State, applied: u64) -> Self {
+        let region = state.region().unwrap();
+        Self {
+            name: region.name.clone(),
+            signing_public: region.signing_public,
+            state,
+            log: Vec::new(),
+            compacted: applied,
+            restores: BTreeMap::new(),
+            queue: VecDeque::new(),
+            old_leader: None,
+            cut_off: false,
+            restored: false,
+            abandoned_copies: BTreeSet::new(),
+            clock_ahead_ms: 0,
+        }
+    }
+
     pub(crate) fn region(&self) -> &Region {
         self.state.region().unwrap()
     }

@@ -340,7 +340,7 @@ pub(super) fn run_seed(seed: u64, workload: &mut impl FnMut(&mut World), coverag
     world
 }
 
-fn run_randomly(world: &mut World) {
+pub(crate) fn run_randomly(world: &mut World) {
     run_randomly_with(world, |_, _| {});
 }
 
