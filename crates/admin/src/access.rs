@@ -63,6 +63,11 @@ impl<Q> Rule<Q> {
         self.role == Role::Operator && !rules::REPAIRS.contains(&self.name)
     }
 
+    /// Whether a node accepts the call while its region is below the floor.
+    pub(crate) fn works_below_floor(&self) -> bool {
+        self.name == rules::RegionStatus.name || rules::REPAIRS.contains(&self.name)
+    }
+
     /// Checks the caller's role and the approvals in `headers`, without needing a quorum. Returns the name of
     /// the approver, if the call needs one.
     pub(crate) fn check(

@@ -35,6 +35,7 @@ pub(crate) struct Dispatch {
     pub(crate) operator: Peer<Operator>,
     pub(crate) name: &'static str,
     pub(crate) awaits_revocations: bool,
+    pub(crate) works_below_floor: bool,
 }
 
 impl Dispatch {
@@ -50,9 +51,12 @@ impl Dispatch {
             operator,
             name,
             awaits_revocations,
+            works_below_floor,
         } = self;
 
-        let fetched = if awaits_revocations {
+        let ready = if !works_below_floor && let Some(reason) = parts.raft.why_below_floor() {
+            Err(OperationError::Unavailable(reason))
+        } else if awaits_revocations {
             revocation_lists::await_first_fetch(&parts.tls).await
         } else {
             Ok(())
@@ -61,7 +65,7 @@ impl Dispatch {
         let call = parts.call(name, &operator, request_id, &headers);
 
         // The intent record names the approver, so the check comes first. Its refusal is audited below.
-        let checked = match (request.as_mut(), fetched) {
+        let checked = match (request.as_mut(), ready) {
             (Ok(request), Ok(())) => request.check(&parts, &operator.identity, &headers),
             (Err(error), _) => Err(Box::new(error.clone().into())),
             (_, Err(error)) => Err(Box::new(error.into())),

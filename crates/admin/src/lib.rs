@@ -167,6 +167,7 @@ impl AdminService {
             operator: operator.clone(),
             name: rule.name,
             awaits_revocations: rule.awaits_revocations(),
+            works_below_floor: rule.works_below_floor(),
         };
         let run = move |headers, request: Result<Q, OperationError>| {
             let request = request.map(|request| TypedRequest::boxed(rule, request, handler, respond));

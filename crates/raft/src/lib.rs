@@ -13,6 +13,7 @@
 mod describe;
 mod encoding;
 mod error;
+mod installed_level;
 mod replay;
 mod restore;
 // Public only so that the fuzzers can reach decoders that otherwise run inside a node.
@@ -30,6 +31,7 @@ mod wire;
 mod tests;
 
 pub use error::{BootstrapError, MembershipError, ProposeError, ReadError, StartError};
+pub use installed_level::{running_binary_level, stored_region_level};
 /// Regions exchange records in the same encoding that the log uses, so each record has a single form.
 pub use kms_encoding::{
     FEATURE_LEVEL, decode_ballot_response, decode_motion, decode_receipt, decode_resolution, decode_row,

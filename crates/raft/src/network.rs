@@ -4,6 +4,7 @@ mod admission;
 mod dial;
 mod exclusion;
 mod local_node;
+mod old_members;
 mod peer;
 mod piggyback;
 mod raft_network;

@@ -11,6 +11,7 @@ mod clocks;
 mod confirm;
 mod endpoints;
 mod fitness;
+mod floor;
 mod introduction;
 mod joining;
 mod leadership;
@@ -216,11 +217,12 @@ impl Node {
     /// before this call. Every decision must be based on such a view.
     ///
     /// # Errors
-    /// - [`ReadError::Unavailable`] if no quorum confirmed a leader by `deadline`.
+    /// - [`ReadError::Unavailable`] if no quorum confirmed a leader by `deadline`, or if the region is below
+    ///   the floor.
     /// - [`ReadError::Overloaded`] if the read queue is full, on this node or on the leader.
     /// - [`ReadError::Fatal`] if this node has stopped.
     pub fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<View>, ReadError>> {
-        Box::pin(self.inner.core.read(deadline))
+        Box::pin(self.inner.core.read_to_serve(deadline))
     }
 
     /// Returns the newest local view. It may be stale, so do not base decisions on it.

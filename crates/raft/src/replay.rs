@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kms_domain::vocabulary::Timestamp;
-use kms_domain::{Proposal, State};
+use kms_domain::{Command, Proposal, State};
 use kms_encoding::{decode_proposal, encode_row, encode_row_key};
 use kms_storage::{DataFolder, SnapshotOptions, SnapshotStore, StateHash, StorageError};
 
@@ -65,6 +65,10 @@ impl ReplayEntry {
     pub fn time(&self) -> Option<Timestamp> {
         self.proposal.as_ref().map(|proposal| proposal.time)
     }
+
+    pub(crate) fn command(&self) -> Option<&Command> {
+        self.proposal.as_ref().map(|proposal| &proposal.command)
+    }
 }
 
 impl Replay {
@@ -112,14 +116,24 @@ pub fn surviving_state(disk: &DataFolder) -> Result<Replay, StorageError> {
         (replay.state, replay.hash) = read_state(reader)?;
     }
 
+    for_each_entry(disk, next, |entry| replay.apply(entry))?;
+    Ok(replay)
+}
+
+/// Decodes the entries of a disk's log from index `next` on. Blocks on disk I/O.
+pub(crate) fn for_each_entry(
+    disk: &DataFolder,
+    mut next: u64,
+    mut visit: impl FnMut(ReplayEntry),
+) -> Result<(), StorageError> {
     loop {
         let records = disk.log().read_blocking(next..u64::MAX, READ_BYTES_MAX)?;
         if records.is_empty() {
-            return Ok(replay);
+            return Ok(());
         }
         for record in records {
-            replay.apply(ReplayEntry::decode(record.term, record.index, record.payload)?);
+            next = record.index + 1;
+            visit(ReplayEntry::decode(record.term, record.index, record.payload)?);
         }
-        next = replay.last.index + 1;
     }
 }

@@ -33,8 +33,8 @@ pub(crate) use recovery::recover;
 pub(crate) use schedule::SnapshotRequest;
 use schedule::SnapshotSchedule;
 pub(crate) use snapshot::{
-    Builder, RaftSnapshot, SnapshotData, blocking, decode_membership, encode_meta, encoded_row, meta_of,
-    read_state,
+    Builder, RaftSnapshot, SnapshotData, blocking, decode_membership, decode_row, encode_meta, encoded_row,
+    meta_of, read_state,
 };
 pub use view::{AppliedId, View};
 

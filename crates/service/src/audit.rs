@@ -45,7 +45,6 @@ pub use search::Position;
 pub use unsealing::SealedCalls;
 
 use checkpoints::Heads;
-use kms_domain::feature_level::AUDIT_JOURNAL_LEVEL;
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
 use kms_platform::config::{Config, Mode};
@@ -123,13 +122,10 @@ impl Audit {
         }
     }
 
-    /// Enables the trail's journal once the region's feature level rules out releases that do not read it.
+    /// Enables the trail's journal once the node can no longer be rolled back to a release that does not read it.
     async fn enable_journal(&self) {
-        let mut views = self.node.watch_views();
-        let raised = views.wait_for(|view| view.state.has_level(AUDIT_JOURNAL_LEVEL));
-        if raised.await.is_ok() {
-            self.trail.enable_journal();
-        }
+        self.node.await_floor().await;
+        self.trail.enable_journal();
     }
 
     /// Returns the trail's size, head and current problem.

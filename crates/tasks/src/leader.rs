@@ -54,7 +54,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Starts the duties. They do nothing while this node is not the leader.
+    /// Starts the duties. They do nothing while this node is not the leader, or its region is below the floor.
     pub fn start(self) -> Duties {
         let stop = CancellationToken::new();
         tokio::spawn(stop.clone().run_until_cancelled_owned(run_duties(self)));
@@ -63,6 +63,8 @@ impl Leader {
 }
 
 async fn run_duties(leader: Leader) {
+    leader.raft.await_floor().await;
+
     let mut tick = interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut level_raiser = LevelRaiser::default();

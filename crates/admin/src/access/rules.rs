@@ -31,7 +31,7 @@ macro_rules! rules {
     };
 }
 
-/// The calls that unseal a node or repair a quorum. They never wait for a revocation list.
+/// The calls that unseal a node or repair a quorum. They wait neither for a revocation list nor for the floor.
 pub(super) const REPAIRS: &[&str] = &[
     AddNode.name,
     CopyAuditTrail.name,

@@ -1,5 +1,6 @@
 //! Decides which nodes may call this one. Before a call is handled, these are checked in order: the
-//! certificate, the cluster and region, the membership and store id, and the caller's boot count and nonce.
+//! certificate, the cluster and region, the membership and store id, the caller's boot count and nonce, and
+//! its release.
 
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use prost::Message;
 use tokio::sync::watch;
 use tonic::{Code, Request, Status};
 
+use super::dial::Peers;
 use super::local_node::{CallingNode, LocalNode};
 use super::unknown_callers::{CallerStatus, CallerVerifier};
 use crate::type_config::{NodeId, StoredMembership};
@@ -59,6 +61,7 @@ pub(crate) enum CallerRequirement {
 /// Checks the callers on the raft listener.
 pub(crate) struct Admission {
     local: Arc<LocalNode>,
+    peers: Arc<Peers>,
     membership: watch::Receiver<Arc<StoredMembership>>,
     verifier: Arc<CallerVerifier>,
 }
@@ -66,11 +69,13 @@ pub(crate) struct Admission {
 impl Admission {
     pub(crate) fn new(
         local: Arc<LocalNode>,
+        peers: Arc<Peers>,
         membership: watch::Receiver<Arc<StoredMembership>>,
         verifier: CallerVerifier,
     ) -> Self {
         Self {
             local,
+            peers,
             membership,
             verifier: Arc::new(verifier),
         }
@@ -156,7 +161,7 @@ impl Admission {
             return Ok(());
         }
         let checked = self.local.check_boot(header, expected).await;
-        checked.map(|_| ()).map_err(|error| {
+        checked.map_err(|error| {
             tracing::warn!(peer = header.node_id, %error, "rejected a call from a peer");
             match error.seen_boot_count {
                 Some(seen) => {
@@ -166,7 +171,25 @@ impl Admission {
                 None if error.other_disk => self.refuse(Reason::OtherDisk, error.text),
                 None => denied(error.text),
             }
-        })
+        })?;
+
+        if self.local.old_members.are_excluded() {
+            Box::pin(self.check_release(header)).await?;
+        }
+        Ok(())
+    }
+
+    /// Rejects a member whose binary cannot reach the floor.
+    async fn check_release(&self, header: &pb::CallHeader) -> Result<(), Status> {
+        let membership = Arc::clone(&self.membership.borrow());
+
+        // A member that is newer than this node's log has no address yet. Its entries will bring one.
+        let Some(member) = membership.get_node(&header.node_id) else {
+            return Ok(());
+        };
+        let peer = self.peers.shared(header.node_id, member);
+        let checked = self.local.old_members.check(&peer, header).await;
+        checked.map_err(|error| denied(error.to_string()))
     }
 
     /// Returns the store that the caller must have.

@@ -13,6 +13,8 @@ use kms_storage::{DataFolder, PeerPresence, PeerRefused, StoreId};
 use tokio::sync::watch;
 
 use super::exclusion::{Exclusion, MembershipReports};
+use super::old_members::OldMembers;
+use crate::state_machine::View;
 use crate::type_config::NodeId;
 use crate::wire::store_id_from_pb;
 
@@ -81,15 +83,17 @@ pub(crate) struct LocalNode {
     superseded: watch::Sender<Option<String>>,
     /// What other members report about this node's membership.
     pub(crate) reports: MembershipReports,
+    pub(crate) old_members: OldMembers,
 }
 
 impl LocalNode {
-    pub(crate) fn new(disk: Arc<DataFolder>) -> Self {
+    pub(crate) fn new(disk: Arc<DataFolder>, views: watch::Receiver<Arc<View>>) -> Self {
         Self {
             disk,
             recent_boots: Mutex::new(BTreeMap::new()),
             superseded: watch::Sender::new(None),
             reports: MembershipReports::default(),
+            old_members: OldMembers::new(views),
         }
     }
 

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kms_proto::floor::PREVIOUS_RELEASE;
 use kms_proto::internal::raft::v1 as pb;
 use kms_proto::internal::raft::v1::raft_internal_client::RaftInternalClient;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
@@ -31,15 +32,17 @@ pub(crate) enum CallError {
     /// The response's header does not match the expected peer.
     #[error("rejected a response that claims to be from node {0}: {1}")]
     ResponseRejected(NodeId, String),
-    /// The peer runs a version that does not implement the call.
-    #[error("node {0} runs a version that does not support this call")]
-    Unsupported(NodeId),
+    /// The peer's binary cannot reach the floor, so its response was ignored.
+    #[error(
+        "node {0} runs a release before {PREVIOUS_RELEASE}: upgrade it together with the region's other nodes"
+    )]
+    TooOld(NodeId),
 }
 
 impl From<CallError> for RPCError<TypeConfig> {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::NotSent(..) | CallError::RefusedByPeer(..) | CallError::Unsupported(_) => {
+            CallError::NotSent(..) | CallError::RefusedByPeer(..) | CallError::TooOld(_) => {
                 Self::Unreachable(Unreachable::new(&error))
             }
             CallError::NoResponse(..) | CallError::ResponseRejected(..) => {
@@ -133,16 +136,26 @@ impl Peer {
         let failed =
             |error: &CallError| tracing::warn!(peer = self.node_id, %error, "a member is not responding");
         let (reply, header) = self.exchange(message, timeout, rpc).await.inspect_err(failed)?;
-        self.check_disk(&header).await?;
+        self.check_sender(&header).await?;
         Ok(reply)
     }
 
     /// Queries the member's identity, applied index and feature level.
     pub(crate) async fn identify(&self, timeout: Duration) -> Result<pb::IdentifyResponse, CallError> {
+        let (response, header) = self.identify_unverified(timeout).await?;
+        self.check_sender(&header).await?;
+        Ok(response)
+    }
+
+    /// Like [`Peer::identify`], with only the checks of [`Peer::exchange`].
+    pub(crate) async fn identify_unverified(
+        &self,
+        timeout: Duration,
+    ) -> Result<(pb::IdentifyResponse, pb::CallHeader), CallError> {
         let message = pb::IdentifyRequest {
             header: self.header(),
         };
-        self.call(message, timeout, |mut client, request| async move {
+        self.exchange(message, timeout, |mut client, request| async move {
             client.identify(request).await
         })
         .await
@@ -195,12 +208,18 @@ impl Peer {
 
     /// Checks that a response comes from the store in the membership.
     pub(super) async fn check(&self, reply: &impl PeerResponse) -> Result<(), CallError> {
-        self.check_disk(&self.header_of(reply)?).await
+        self.check_sender(&self.header_of(reply)?).await
     }
 
-    async fn check_disk(&self, header: &pb::CallHeader) -> Result<(), CallError> {
+    async fn check_sender(&self, header: &pb::CallHeader) -> Result<(), CallError> {
         let checked = self.local.check_boot(header, Some(self.member.store_id)).await;
         checked.map_err(|error| CallError::ResponseRejected(self.node_id, error.text))?;
+
+        let old_members = &self.local.old_members;
+        if old_members.are_excluded() {
+            // Boxed to keep this rare query out of the future of every call.
+            Box::pin(old_members.check(self, header)).await?;
+        }
         Ok(())
     }
 
@@ -243,7 +262,6 @@ impl Peer {
             return CallError::NotSent(self.node_id, reason);
         }
         match status.code() {
-            Code::Unimplemented => CallError::Unsupported(self.node_id),
             Code::PermissionDenied | Code::Unauthenticated => {
                 CallError::RefusedByPeer(self.node_id, status.message().to_owned())
             }

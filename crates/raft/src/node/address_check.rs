@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Core;
-use super::levels::feature_level_of;
 use crate::network::{CallError, Peer, PeerRejection};
 use crate::type_config::{Member, NodeId};
 
@@ -45,13 +44,7 @@ impl Core {
         address: &str,
     ) -> Result<(pb::IdentifyResponse, pb::CallHeader), CallError> {
         let peer = self.peers.connect(node_id, &Member::unidentified(address));
-        let message = pb::IdentifyRequest {
-            header: peer.header(),
-        };
-        peer.exchange(message, RESPONSE_TIMEOUT, |mut client, request| async move {
-            client.identify(request).await
-        })
-        .await
+        peer.identify_unverified(RESPONSE_TIMEOUT).await
     }
 
     /// Queries the node at an operator-supplied address for its store, its root key, and whether it already
@@ -89,14 +82,13 @@ impl Core {
         Ok(Identified {
             member: Member::new(store_id, address),
             initialized: response.initialized,
-            feature_level: feature_level_of(&response),
+            feature_level: response.feature_level,
             other_root_key,
         })
     }
 
     /// Has each of `verifiers` call the node at its address. An address that works from this node may be
-    /// unreachable, or be a different machine, from another. Verifiers that are unreachable or do not support
-    /// the call are skipped.
+    /// unreachable, or be a different machine, from another. Unreachable verifiers are skipped.
     ///
     /// # Errors
     /// A message that describes what a verifier found instead of the node.

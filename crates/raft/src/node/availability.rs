@@ -133,15 +133,17 @@ impl Node {
         self.inner.core.read_monitor.health.subscribe()
     }
 
-    /// Returns the reason if this node has been unable to serve for longer than an election takes. Callers
-    /// should then use another node instead of waiting. Performs no I/O.
+    /// Returns the reason if this node has been unable to serve for longer than an election takes, or if
+    /// its region is below the floor. Callers should then use another node instead of waiting. Performs no I/O.
     pub fn outage(&self) -> Option<String> {
         let core = &self.inner.core;
         let hung_disk = core.disks.iter().find_map(|disk| disk.problem());
-        hung_disk.or_else(|| match &*core.read_monitor.health.borrow() {
-            ReadHealth::Failing(reason) => Some(reason.clone()),
-            ReadHealth::Starting | ReadHealth::Working => None,
-        })
+        hung_disk
+            .or_else(|| core.why_below_floor())
+            .or_else(|| match &*core.read_monitor.health.borrow() {
+                ReadHealth::Failing(reason) => Some(reason.clone()),
+                ReadHealth::Starting | ReadHealth::Working => None,
+            })
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::feature_level::FIRST_LEVEL;
 use kms_domain::{Proposal, State};
 use kms_proto::internal::raft::v1 as pb;
 use tokio::task::JoinSet;
@@ -42,9 +41,13 @@ pub(crate) fn check_level_supported(state: &State, feature_level: u32) -> Result
 }
 
 impl Core {
-    /// Rejects a proposal that needs a higher feature level than the region has. A stale view is safe to use
-    /// here, because the level never decreases.
+    /// Rejects a proposal that needs a higher feature level than the region has, and any proposal below the
+    /// floor. A stale view is safe to use here, because the level never decreases.
     pub(super) fn check_proposal_level(&self, proposal: &Proposal) -> Result<(), ProposeError> {
+        if let Some(reason) = self.why_below_floor() {
+            return Err(ProposeError::Unavailable(reason));
+        }
+
         let needed = kms_encoding::feature_level_of(proposal);
         let view = Arc::clone(&self.views.borrow());
         match view.state.region() {
@@ -112,13 +115,8 @@ impl Node {
 impl MemberLevel {
     fn from_response(response: &pb::IdentifyResponse) -> Self {
         Self {
-            feature_level: feature_level_of(response),
+            feature_level: response.feature_level,
             raises: response.raises_feature_level,
         }
     }
-}
-
-/// Returns the feature level in a response. A version that reports none supports only the first level.
-pub(super) fn feature_level_of(response: &pb::IdentifyResponse) -> u32 {
-    response.feature_level.max(FIRST_LEVEL)
 }

@@ -83,6 +83,24 @@ impl Core {
         Ok(view)
     }
 
+    /// Like [`Core::read`], but never returns a view of a region that is below the floor.
+    pub(super) async fn read_to_serve(&self, deadline: Instant) -> Result<Arc<View>, ReadError> {
+        let result = self.read(deadline).await;
+        if result
+            .as_ref()
+            .is_ok_and(|view| view.level_below_floor().is_none())
+        {
+            return result;
+        }
+
+        // The floor also explains a missing quorum. If the region has reached it meanwhile, the view is outdated.
+        match (self.why_below_floor(), result) {
+            (Some(reason), _) => Err(ReadError::Unavailable(reason)),
+            (None, Ok(_)) => Ok(Arc::clone(&self.views.borrow())),
+            (None, Err(error)) => Err(error),
+        }
+    }
+
     /// Waits until this node has applied the entry at `index`.
     async fn view_at(&self, index: u64, deadline: Instant) -> Result<Arc<View>, ReadError> {
         let mut views = self.views.clone();

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::availability::{ReadMonitor, probe_reads};
 use super::confirm::Confirmations;
 use super::fitness::{probe_members, resign_when_unfit};
+use super::floor::raise_to_floor;
 use super::links::Links;
 use super::observe::observe;
 use super::propose::ProposalBatcher;
@@ -133,7 +134,7 @@ impl Node {
 
         let data_disk = DiskMonitor::start(disk.path(), Arc::clone(disk.log().commit_timer()))?;
         disks.insert(0, Arc::new(data_disk));
-        let local = Arc::new(LocalNode::new(Arc::clone(&disk)));
+        let local = Arc::new(LocalNode::new(Arc::clone(&disk), views.clone()));
         let peers = Arc::new(Peers::new(dial, Arc::clone(&local), settings.clone()));
         let expected = ExpectedEntries::default();
         let network = NetworkFactory::new(Arc::clone(&peers), expected.clone());
@@ -187,13 +188,14 @@ impl Node {
         boot_count::start(&core, Arc::clone(&disk), cancel.clone());
         introduction::start(&core, cancel.clone());
         change::start_joint_change_monitor(&core, cancel.clone());
-        let monitors = futures_util::future::join3(
+        let monitors = futures_util::future::join4(
             probe_reads(Arc::clone(&core)),
             probe_members(Arc::clone(&core)),
             resign_when_unfit(Arc::clone(&core)),
+            raise_to_floor(Arc::clone(&core)),
         );
         tokio::spawn(cancel.clone().run_until_cancelled_owned(monitors));
-        let admission = Admission::new(local, observed.membership, verifier);
+        let admission = Admission::new(local, Arc::clone(&core.peers), observed.membership, verifier);
         let inbox = SnapshotInbox::new(snapshots.clone());
         let inner = Arc::new(Inner {
             core,

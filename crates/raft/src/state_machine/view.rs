@@ -1,6 +1,7 @@
 //! The consistent copy of the state that readers see, with its log position.
 
 use kms_domain::State;
+use kms_proto::floor::is_below_floor;
 use kms_storage::StateHash;
 use std::sync::Arc;
 
@@ -30,6 +31,12 @@ pub struct AppliedId {
 }
 
 impl View {
+    /// The region's feature level, if it is too old for this release to serve.
+    pub(crate) fn level_below_floor(&self) -> Option<u32> {
+        let level = self.state.region()?.feature_level;
+        is_below_floor(level).then_some(level)
+    }
+
     /// The index of the last entry in this view.
     pub fn applied_index(&self) -> Option<u64> {
         self.applied.map(|applied| applied.index)

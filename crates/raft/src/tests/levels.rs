@@ -1,49 +1,57 @@
-//! New commands wait for the region's feature level, and binaries that are too old cannot join.
+//! A region is raised to the floor, and binaries that are too old take no part in it.
 
 use kms_domain::Command;
+use kms_domain::Proposal;
 use kms_domain::model::command::RaiseFeatureLevel;
+use kms_proto::floor::OLDEST_SERVED_LEVEL as FLOOR;
 
 use super::proposals::{bootstrap_proposal, proposal, pulse, write};
-use super::region::TestRegion;
+use super::region::{TestRegion, open_disk};
 use super::timing::{long_deadline, until};
-use crate::{BootstrapError, MembershipError, Node, ProposeError};
+use crate::{BootstrapError, MembershipError, Node, stored_region_level};
 
 async fn raise(node: &Node, level: u32) {
     let raise = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
     write(node, &proposal(raise)).await.reply.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn proposal_above_the_regions_level_is_rejected() {
-    let mut region = TestRegion::new();
-    let node = region.start(1).await;
+fn bootstrap_at(level: u32) -> Proposal {
     let mut first = bootstrap_proposal();
     if let Command::Bootstrap(command) = &mut first.command {
-        command.feature_level = 0;
+        command.feature_level = level;
     }
-    region.bootstrap_alone(1, &first).await;
-    let before = node.status().last_log_index;
-    let refused = [
-        node.propose(&pulse(5), long_deadline()).await,
-        node.propose_as_leader(&pulse(5), long_deadline()).await,
-    ];
-    for refused in refused {
-        assert!(
-            matches!(&refused, Err(ProposeError::TooNew(text)) if text.contains("needs feature level 1")),
-            "{refused:?}"
-        );
-    }
-    assert_eq!(node.status().last_log_index, before);
-    raise(&node, 1).await;
+    first
+}
+
+fn level_of(node: &Node) -> Option<u32> {
+    Some(node.view().state.region()?.feature_level)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_raises_an_old_region_to_the_floor_at_once() {
+    let mut region = TestRegion::new();
+    region.settings.raise_feature_level_after_s = 0;
+    let node = region.start(1).await;
+    region.bootstrap_alone(1, &bootstrap_at(1)).await;
+
+    node.await_floor().await;
+    assert_eq!(level_of(&node), Some(FLOOR));
+    assert_eq!(node.why_below_floor(), None);
     write(&node, &pulse(5)).await.reply.unwrap();
+    node.read(long_deadline()).await.unwrap();
+
+    drop(node);
+    region.kill(1).await;
+    let disk = open_disk(&region.path(1), 1).await;
+    assert_eq!(stored_region_level(&disk).unwrap(), Some(FLOOR));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn binary_below_the_regions_level_cannot_join_or_start() {
     let mut region = TestRegion::new();
-    region.feature_level = 2;
+    region.feature_level = FLOOR + 1;
     let node = region.start(1).await;
-    region.feature_level = 1;
+    region.feature_level = FLOOR;
     region.start(2).await;
     let both = [1, 2].map(|id| region.new_node(id));
     let refused = node
@@ -63,11 +71,11 @@ async fn binary_below_the_regions_level_cannot_join_or_start() {
             .values()
             .map(|member| member.feature_level)
             .collect::<Vec<_>>(),
-        [2, 1]
+        [FLOOR + 1, FLOOR]
     );
     region.start(3).await;
     region.retire(2).await;
-    raise(&region.node(1), 2).await;
+    raise(&region.node(1), FLOOR + 1).await;
     let refused = region.add(3).await;
     assert!(
         matches!(&refused, Err(MembershipError::Refused(text)) if text.contains("node 3 is too old")),
@@ -78,10 +86,13 @@ async fn binary_below_the_regions_level_cannot_join_or_start() {
     region.kill(1).await;
     let refused = region.try_start(1).await.err().unwrap().to_string();
     assert!(
-        refused.contains("feature level 2, but this binary supports only level 1"),
+        refused.contains(&format!(
+            "feature level {}, but this binary supports only level {FLOOR}",
+            FLOOR + 1
+        )),
         "{refused}"
     );
-    region.feature_level = 2;
+    region.feature_level = FLOOR + 1;
     region.start(1).await;
     write(&region.node(1), &pulse(5)).await.reply.unwrap();
 }

@@ -40,7 +40,7 @@ pub(super) fn bootstrap_proposal() -> Proposal {
         },
         signing_public: [7; 32],
         signing_private_wrapped: [8; 40].as_slice().into(),
-        feature_level: 1,
+        feature_level: kms_proto::floor::OLDEST_SERVED_LEVEL,
         is_witness: false,
     }))
 }

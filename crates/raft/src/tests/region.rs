@@ -214,7 +214,7 @@ impl TestRegion {
             settings,
             cuts: Cuts::default(),
             root_key_id: [7; 16],
-            feature_level: 1,
+            feature_level: crate::FEATURE_LEVEL,
             recorder: Arc::new(crate::DiscardEvents),
             host: unique_loopback_host(),
             addresses: BTreeMap::new(),

@@ -4,7 +4,6 @@
 //! for as long as the node runs.
 
 use futures_util::future::join_all;
-use kms_domain::feature_level::LAST_USE_LEVEL;
 use kms_domain::model::command::RecordLastUses;
 use kms_domain::model::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse};
 use kms_domain::vocabulary::RegionName;
@@ -52,12 +51,7 @@ impl LastUseFlusher {
 
     async fn flush(&self) {
         let pending = &self.pending;
-        let state = Arc::clone(&self.raft.view().state);
-        if !state.has_level(LAST_USE_LEVEL) {
-            return;
-        }
-        let peers = pending.of_peers(&state);
-        drop(state);
+        let peers = pending.of_peers(&self.raft.view().state);
 
         for batch in pending.local.waiting().chunks(LAST_USES_PER_COMMAND_MAX) {
             if let Err(error) = self.record(batch).await {

@@ -10,7 +10,7 @@ use super::{
 use futures_util::future::LocalBoxFuture;
 use kms_platform::config::Config;
 use kms_platform::tls::reload_periodically;
-use kms_raft::EmittedEffect;
+use kms_raft::{EmittedEffect, Node};
 use kms_tasks::leader::{self, Duties, Leader};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -103,7 +103,10 @@ fn start_recording(running: &Running) -> LastUseFlusher {
     } = running;
 
     tokio::spawn(Arc::clone(audit).sign_periodically());
-    tokio::spawn(Arc::clone(audit).archive_periodically(running.store_health.clone()));
+    spawn_at_floor(
+        raft,
+        Arc::clone(audit).archive_periodically(running.store_health.clone()),
+    );
 
     tokio::spawn(key_usages::flush_periodically(
         raft.clone(),
@@ -133,7 +136,7 @@ fn start_region_tasks(running: &Running, effects: mpsc::Receiver<EmittedEffect>)
     } = running;
 
     if let Some(backups) = running.backups.clone() {
-        tokio::spawn(backups.run(running.store_health.clone()));
+        spawn_at_floor(raft, backups.run(running.store_health.clone()));
     }
 
     // This task outlives the leader's duties, because entries are applied until the node has shut down.
@@ -150,7 +153,20 @@ fn start_region_tasks(running: &Running, effects: mpsc::Receiver<EmittedEffect>)
     };
     let duties = leader.start();
 
-    running.hierarchy().start();
+    let hierarchy = running.hierarchy();
+    spawn_at_floor(raft, async move { hierarchy.start() });
+
+    // The lists protect the admin listener, which also responds below the floor.
     kms_tasks::revocation_lists::start(raft, replication, &running.tls, clock);
     duties
+}
+
+/// Starts a duty once the region has reached the floor. Until then the node may still be rolled back, so it must
+/// leave the region's stores and seals as the older release keeps them.
+fn spawn_at_floor(raft: &Node, duty: impl Future<Output = ()> + Send + 'static) {
+    let raft = raft.clone();
+    tokio::spawn(async move {
+        raft.await_floor().await;
+        duty.await;
+    });
 }

@@ -9,6 +9,7 @@ use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::model::key_hierarchy::HierarchyChange;
 use kms_domain::model::multi_region::{GrantRecord, IdentityRecord, ShipmentBody};
 use kms_domain::{Command, State};
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use kms_storage::Writable;
 
 /// The largest proposal that counts as a small change.
@@ -16,6 +17,11 @@ const SMALL_BYTES_MAX: usize = 4 << 10;
 
 /// The least space with which a command is accepted. `bytes` is the size of its proposal.
 pub(super) fn space_needed(state: &State, command: &Command, bytes: usize) -> Writable {
+    // A region below the floor serves nothing, not even a revocation, until this entry is written.
+    if matches!(command, Command::RaiseFeatureLevel(raise) if raise.level == OLDEST_SERVED_LEVEL) {
+        return Writable::Removals;
+    }
+
     // Edits can be repeated without end, so they must leave space for removals.
     let for_edit = if bytes <= SMALL_BYTES_MAX {
         Writable::SmallRevocations
