@@ -4,7 +4,7 @@
 use std::io;
 
 use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, REQUEST_CODE_KEY};
-use kms_proto::protocol_text::{CAUSE_KEY, is_unconfirmed_change};
+use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 use serde_json::{Value, json};
 use thiserror::Error;
 use tonic::{Code, Status};
@@ -224,8 +224,8 @@ impl Failure {
 
     /// Whether the change is committed in the region, but not yet acknowledged by enough other regions.
     pub(crate) fn is_unconfirmed_change(&self) -> bool {
-        matches!(self, Self::Service { exception, cause, message, .. }
-            if exception == "DependencyTimeoutException" && is_unconfirmed_change(cause.as_deref(), message))
+        matches!(self, Self::Service { exception, cause, .. }
+            if exception == "DependencyTimeoutException" && cause.as_deref() == Some(CAUSE_UNCONFIRMED_CHANGE))
     }
 
     /// Whether a stand-in has refused the call without changing anything.
@@ -516,14 +516,14 @@ mod tests {
     }
 
     #[test]
-    fn unconfirmed_change_is_detected_by_cause_or_released_text() {
+    fn unconfirmed_change_is_detected_by_cause_and_not_by_text() {
         const TIMEOUT: &str = "DependencyTimeoutException";
-        const RELEASED: &str =
+        const WORDING: &str =
             "made in us-east-1, not confirmed by eu-west-1: it may be undone if us-east-1 is lost";
         for (exception, cause, message, expected) in [
             (TIMEOUT, Some("UNCONFIRMED_CHANGE"), "any wording", true),
-            (TIMEOUT, Some("ANOTHER_CAUSE"), RELEASED, false),
-            (TIMEOUT, None, RELEASED, true),
+            (TIMEOUT, Some("ANOTHER_CAUSE"), WORDING, false),
+            (TIMEOUT, None, WORDING, false),
             (TIMEOUT, None, "eu-west-1 cannot be reached", false),
             (
                 "NotFoundException",

@@ -154,7 +154,7 @@ impl Clock {
         ClockReading {
             local: self.own(),
             corrected,
-            steady_ms: Some(milliseconds(self.steady_for(corrected))),
+            steady_ms: milliseconds(self.steady_for(corrected)),
         }
     }
 

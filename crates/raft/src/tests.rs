@@ -15,7 +15,6 @@ mod recovery;
 mod region;
 mod replacement;
 mod snapshots;
-mod stale_commit;
 mod storage_suite;
 mod surviving;
 mod timing;

@@ -72,18 +72,6 @@ pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, Malformed> {
     vote_from_pb(Some(&vote))
 }
 
-/// Returns the commit position of an AppendEntries request, unless it is from another term than the request's
-/// leader.
-///
-/// openraft before 0.10.2 can pair a deposed leader's vote with the commit position of its successor
-/// (upstream #2245). A follower that is still in the old term would then apply entries that were never
-/// committed. A position in the leader's own term is always in that leader's log. Ignoring the others delays
-/// a follower only until the leader has committed the first entry of its term. The sender may still be a
-/// release with that fault.
-pub(crate) fn commit_of_own_term(leader: &Vote, commit: Option<LogId>) -> Option<LogId> {
-    commit.filter(|commit| term_of(commit) == leader.leader_id.term)
-}
-
 /// Returns the position that a follower reaches by accepting the whole request.
 pub(crate) fn end_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
     request

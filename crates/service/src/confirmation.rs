@@ -14,7 +14,6 @@ use kms_domain::multi_region::Confirmation;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, Operation, Reply, State};
 use kms_platform::errors::OperationError;
-use kms_proto::protocol_text::unconfirmed_change;
 use tokio::time::Instant;
 
 use crate::authorization::AuthorizedKey;
@@ -224,7 +223,10 @@ impl Service {
                 Err(KmsError::DependencyTimeout(text).into())
             }
             Confirmation::Pending(_, awaited) => {
-                let text = unconfirmed_change(region.as_str(), &names(&awaited));
+                let text = format!(
+                    "made in {region}, not confirmed by {}: it may be undone if {region} is lost",
+                    names(&awaited)
+                );
                 if is_conclusive {
                     self.unresponsive.record(awaited);
                 }

@@ -8,9 +8,7 @@ use kms_domain::model::protocol_text::{
     DeclineReason, RetryReason, StoredReason, replica_rejected, report_pending,
 };
 use kms_domain::vocabulary::RegionName;
-use kms_proto::protocol_text::{
-    CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE, disk_full, is_disk_full, is_unconfirmed_change, unconfirmed_change,
-};
+use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 
 use super::sample::Source;
 
@@ -71,13 +69,10 @@ fn protocol_text_matches_golden_file() {
     ]
     .map(|reason| format!("{} {}", name_of(reason), StoredReason::from(reason).as_str()));
     let declines = DeclineReason::ALL.map(|reason| format!("receipt.decline.{reason:?} {}", reason.as_str()));
-    let unconfirmed = unconfirmed_change("us-east-1", "eu-west-1");
     let others = [
         format!("receipt.replica_rejected {}", replica_rejected("CAUSE")),
         format!("receipt.report_pending {}", report_pending(&peer)),
-        format!("grpc.unconfirmed_change {unconfirmed}"),
         format!("grpc.unconfirmed_change.metadata {CAUSE_KEY}={CAUSE_UNCONFIRMED_CHANGE}"),
-        format!("grpc.disk_full {}", disk_full("DETAILS")),
     ];
     let lines = [&retries[..], &declines, &others].concat();
     let actual: BTreeMap<&str, &str> = lines.iter().map(|line| line.split_once(' ').unwrap()).collect();
@@ -96,16 +91,11 @@ fn each_parser_recognizes_only_its_own_released_text() {
             decline.map(|reason| format!("{reason:?}")).as_deref(),
             name.strip_prefix("receipt.decline.")
         );
-        for (parser, recognized) in [
-            (
-                "receipt.replica_rejected",
-                stored_refusal(text).is_replica_rejected(),
-            ),
-            ("grpc.unconfirmed_change", is_unconfirmed_change(None, text)),
-            ("grpc.disk_full", is_disk_full(None, text)),
-        ] {
-            assert_eq!(recognized, parser == name, "the parser of {parser} on {name}");
-        }
+        assert_eq!(
+            stored_refusal(text).is_replica_rejected(),
+            name == "receipt.replica_rejected",
+            "{name}"
+        );
     }
 }
 

@@ -260,8 +260,7 @@ impl Admission {
     /// Rejects a call that is addressed to a different store, and records the mismatch. It means that this
     /// node's disk is not the one in the region's membership.
     pub(crate) fn check_target_store(&self, store_id: &[u8]) -> Result<(), Status> {
-        // Older versions do not send the target store.
-        if store_id.is_empty() || store_id == self.local.store_id().0 {
+        if store_id == self.local.store_id().0 {
             return Ok(());
         }
         let target =

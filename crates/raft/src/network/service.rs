@@ -26,8 +26,8 @@ use crate::settings::MESSAGE_BYTES_MAX;
 use crate::state_machine::{RaftSnapshot, SnapshotData};
 use crate::type_config::{NodeId, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{
-    append_result_to_pb, commit_of_own_term, end_of, entry_from_pb, log_id_from_pb, log_id_to_pb,
-    stored_membership_from_pb, vote_from_pb, vote_to_pb,
+    append_result_to_pb, end_of, entry_from_pb, log_id_from_pb, log_id_to_pb, stored_membership_from_pb,
+    vote_from_pb, vote_to_pb,
 };
 
 /// Upper limit on the timeout that a peer may request.
@@ -155,7 +155,7 @@ impl RaftInternal for RaftService {
             initialized,
             root_key_id,
             other_root_key_ids,
-            applied_index: Some(self.node.core.applied_index()),
+            applied_index: self.node.core.applied_index(),
             feature_level: self.node.core.feature_level,
             raises_feature_level: self.node.core.raises_feature_level(),
             advertise: self.node.core.advertise.clone(),
@@ -179,7 +179,7 @@ impl RaftInternal for RaftService {
             vote,
             prev_log_id: message.previous.as_ref().map(log_id_from_pb),
             entries: entries.map_err(malformed)?,
-            leader_commit: commit_of_own_term(&vote, message.leader_committed.as_ref().map(log_id_from_pb)),
+            leader_commit: message.leader_committed.as_ref().map(log_id_from_pb),
         };
         let end = end_of(&rpc);
         let answer = self
@@ -342,7 +342,7 @@ impl RaftInternal for RaftService {
             .await?;
         let deadline = Self::deadline(message.timeout_ms);
         let proposed = self.node.core.propose_as_leader(message.proposal, deadline).await;
-        let disk_full = Some(matches!(proposed, Err(ProposeError::DiskFull(_))));
+        let disk_full = matches!(proposed, Err(ProposeError::DiskFull(_)));
         use pb::forward_proposal_response::Outcome;
         let outcome = Some(match proposed {
             Ok(applied) => Outcome::Applied(pb::AppliedProposal {
@@ -429,8 +429,8 @@ impl RaftInternal for RaftService {
         Ok(Response::new(pb::ReadClockResponse {
             header: self.header(),
             unix_ms: reading.local.0,
-            corrected_unix_ms: Some(reading.corrected.0),
-            steady_ms: reading.steady_ms,
+            corrected_unix_ms: reading.corrected.0,
+            steady_ms: Some(reading.steady_ms),
             links: Some(self.node.core.link_report()),
         }))
     }

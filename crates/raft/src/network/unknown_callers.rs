@@ -58,7 +58,7 @@ enum MemberReport {
     Names(u64),
     /// The member's last committed membership, at this log index, does not contain the caller.
     DoesNotName(u64),
-    /// The member was unreachable, or runs an older version that can only confirm a caller and did not.
+    /// The member was unreachable, or has stopped.
     Nothing,
 }
 
@@ -207,8 +207,7 @@ impl CallerVerifier {
         let voters: Vec<NodeId> = presented.voter_ids().collect();
         let others = voters.iter().filter(|id| **id != own_id && **id != node_id);
         let others = others.filter_map(|id| Some((*id, presented.get_node(id)?.clone())));
-        // Older versions confirm a caller only for a membership strictly later than the given index.
-        let mut reports = self.query_members(others.collect(), node_id, store_id, index.saturating_sub(1));
+        let mut reports = self.query_members(others.collect(), node_id, store_id);
 
         let mut responded = BTreeSet::from([own_id, node_id]);
         let mut naming = BTreeSet::from([node_id]);
@@ -236,7 +235,7 @@ impl CallerVerifier {
         CallerStatus::Member(store_id)
     }
 
-    /// Queries the members in this node's log about a caller, which may run a version without introductions.
+    /// Queries the members in this node's log about a caller, without waiting for it to introduce itself.
     /// The query runs in the background, and its result applies when the caller retries.
     fn query_known_members(
         self: &Arc<Self>,
@@ -255,7 +254,7 @@ impl CallerVerifier {
                 return;
             };
 
-            let mut reports = verifier.query_members(members, node_id, store_id, index);
+            let mut reports = verifier.query_members(members, node_id, store_id);
             let mut newest = index;
             let mut is_listed = false;
             while let Some(Ok((_, report))) = reports.join_next().await {
@@ -282,13 +281,12 @@ impl CallerVerifier {
         });
     }
 
-    /// Queries each of `members` for a membership after `index` that contains the node.
+    /// Queries each of `members` for its newest membership that contains the node.
     fn query_members(
         &self,
         members: Vec<(NodeId, Member)>,
         node_id: NodeId,
         store_id: StoreId,
-        index: u64,
     ) -> JoinSet<(NodeId, MemberReport)> {
         let mut queries = JoinSet::new();
         for (member_id, member) in members {
@@ -298,7 +296,6 @@ impl CallerVerifier {
                 header: peer.header(),
                 node_id,
                 store_id: store_id.0.to_vec().into(),
-                membership_index: index,
             };
             queries.spawn(async move {
                 let response = peer.exchange(message, QUERY_TIMEOUT, |mut client, request| async move {
@@ -306,7 +303,7 @@ impl CallerVerifier {
                 });
                 let report = match response.await {
                     Ok((response, header)) if header.store_id[..] == member.store_id.0 => {
-                        report_of(&response, index)
+                        report_of(&response)
                     }
                     _ => MemberReport::Nothing,
                 };
@@ -333,17 +330,14 @@ impl CallerVerifier {
         let newest = naming.unwrap_or(&known.committed);
         response.is_listed = naming.is_some();
         response.membership_index = Some(index_of(newest));
-        // A membership older than the querying node's may still contain a node that was removed since.
-        response.is_member = response.is_listed && index_of(newest) > request.membership_index;
         response
     }
 }
 
-fn report_of(response: &pb::ConfirmMemberResponse, queried_index: u64) -> MemberReport {
+fn report_of(response: &pb::ConfirmMemberResponse) -> MemberReport {
     match response.membership_index {
         Some(index) if response.is_listed => MemberReport::Names(index),
         Some(index) => MemberReport::DoesNotName(index),
-        None if response.is_member => MemberReport::Names(queried_index + 1),
         None => MemberReport::Nothing,
     }
 }

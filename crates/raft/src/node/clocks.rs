@@ -24,16 +24,16 @@ pub struct ClockReading {
     pub local: Timestamp,
     /// The time that the node uses, which is the region's if the machine's clock is skewed.
     pub corrected: Timestamp,
-    /// How long `corrected` has run without a jump. Releases before 0.5.0 do not report it.
-    pub steady_ms: Option<u64>,
+    /// How long `corrected` has run without a jump.
+    pub steady_ms: u64,
 }
 
 impl From<pb::ReadClockResponse> for ClockReading {
     fn from(response: pb::ReadClockResponse) -> Self {
         Self {
             local: Timestamp(response.unix_ms),
-            corrected: Timestamp(response.corrected_unix_ms.unwrap_or(response.unix_ms)),
-            steady_ms: response.steady_ms,
+            corrected: Timestamp(response.corrected_unix_ms),
+            steady_ms: response.steady_ms(),
         }
     }
 }

@@ -13,8 +13,8 @@ use crate::type_config::NodeId;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Queries every voter for its advertised URL. It is `None` for a voter that does not respond, or whose
-    /// version does not report one. Learners are left out, because they may be too far behind to serve.
+    /// Queries every voter for its advertised URL. It is `None` for a voter that does not respond.
+    /// Learners are left out, because they may be too far behind to serve.
     pub async fn advertised_endpoints(&self) -> BTreeMap<NodeId, Option<String>> {
         let core = &self.inner.core;
         let membership = Arc::clone(&core.observed.membership.borrow());
@@ -27,7 +27,7 @@ impl Node {
             } else {
                 None
             };
-            (voter, advertised.filter(|url| !url.is_empty()))
+            (voter, advertised)
         });
         join_all(queries).await.into_iter().collect()
     }

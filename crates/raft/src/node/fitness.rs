@@ -49,7 +49,7 @@ pub(super) async fn probe_members(core: Arc<Core>) {
     }
 }
 
-/// Calls ReadClock, which every release implements. The response's boot count is not checked, because that
+/// Calls ReadClock for the member's report. The response's boot count is not checked, because that
 /// can wait for this node's disk. A report is only a hint, on which no guarantee depends.
 async fn probe(peer: Peer, timeout: Duration) -> (NodeId, Probe) {
     let message = pb::ReadClockRequest {
@@ -60,7 +60,7 @@ async fn probe(peer: Peer, timeout: Duration) -> (NodeId, Probe) {
     });
     let result = match response.await {
         Ok((response, header)) if header.store_id[..] == peer.member().store_id.0 => {
-            Probe::Responded(response.links)
+            Probe::Responded(response.links.unwrap_or_default())
         }
         _ => Probe::Failed,
     };

@@ -154,13 +154,11 @@ impl Node {
         let mut tolerance = FailureTolerance::default();
         loop {
             let reported = tolerance.filter(self.applied_index_of(node_id).await);
-            let reported = reported.map_err(|error| {
+            let applied = reported.map_err(|error| {
                 MembershipError::Unreachable(format!(
                     "node {node_id} is now a voter, but its progress cannot be queried: {error}"
                 ))
             })?;
-            // Older versions do not report their applied index, so use the match index instead.
-            let applied = reported.map(|applied| applied.or(self.progress_of(node_id).1).unwrap_or(0));
             if applied.is_some_and(|applied| applied >= index) {
                 return Ok(());
             }
@@ -182,9 +180,9 @@ impl Node {
         }
     }
 
-    async fn applied_index_of(&self, node_id: NodeId) -> Result<Option<u64>, CallError> {
+    async fn applied_index_of(&self, node_id: NodeId) -> Result<u64, CallError> {
         let Some(peer) = self.inner.core.peer(node_id) else {
-            return Ok(Some(0));
+            return Ok(0);
         };
         Ok(peer.identify(RESPONSE_TIMEOUT).await?.applied_index)
     }

@@ -14,8 +14,7 @@ use crate::type_config::{Membership, NodeId};
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Probe {
     Failed,
-    /// The member responded. Releases before 0.4.0 send no report.
-    Responded(Option<LinkReport>),
+    Responded(LinkReport),
 }
 
 /// One node's view of the links. A link or a disk counts as working until a probe shows otherwise.
@@ -117,7 +116,7 @@ impl Links {
 
     pub(super) fn report_of(&self, node_id: NodeId) -> Option<&LinkReport> {
         match self.probes.get(&node_id)? {
-            Probe::Responded(report) => report.as_ref(),
+            Probe::Responded(report) => Some(report),
             Probe::Failed => None,
         }
     }
@@ -148,7 +147,7 @@ mod tests {
             let probe = if cuts.contains(&(1, peer)) {
                 Probe::Failed
             } else {
-                Probe::Responded(Some(report))
+                Probe::Responded(report)
             };
             links.record(&membership, peer, probe);
         }
@@ -191,10 +190,9 @@ mod tests {
     }
 
     #[test]
-    fn older_release_counts_as_connected_but_has_no_fitness() {
+    fn member_that_was_never_probed_counts_as_connected_but_has_no_fitness() {
         let membership = membership(3);
         let mut links = Links::new(1);
-        links.record(&membership, 2, Probe::Responded(None));
         links.record(&membership, 3, Probe::Failed);
         let report = links.report(&membership, false);
         assert_eq!(report.fitness(), Fitness::FullyConnected);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kms_domain::{KmsError, Proposal, Reply};
 use kms_proto::internal::raft::v1 as pb;
-use kms_proto::protocol_text::is_disk_full;
 use openraft::errors::ClientWriteError;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
@@ -234,9 +233,7 @@ fn forwarded(response: pb::ForwardProposalResponse) -> Result<Applied, Attempt> 
             "the change was forwarded to a node that is no longer the leader".to_owned(),
         )),
         Some(Outcome::Unavailable(reason) | Outcome::Fatal(reason)) => Err(Attempt::NotSent(reason)),
-        Some(Outcome::Full(reason)) if is_disk_full(response.disk_full, &reason) => {
-            Err(Attempt::DiskFull(reason))
-        }
+        Some(Outcome::Full(reason)) if response.disk_full => Err(Attempt::DiskFull(reason)),
         Some(Outcome::Full(reason)) => Err(Attempt::Full(reason)),
         Some(Outcome::Unknown(reason)) => Err(Attempt::Unknown(reason)),
         None => Err(Attempt::Unknown(
@@ -250,13 +247,10 @@ mod tests {
     use super::{Attempt, forwarded, pb};
 
     #[test]
-    fn full_disk_is_detected_by_flag_or_released_text() {
-        const RELEASED: &str = "disk full: /var/lib/kmsd of node 2";
-        for (disk_full, reason, expected) in [
-            (Some(true), "any wording", true),
-            (Some(false), RELEASED, false),
-            (None, RELEASED, true),
-            (None, "too many proposals are waiting", false),
+    fn full_disk_is_detected_by_flag_and_not_by_text() {
+        for (disk_full, reason) in [
+            (true, "any wording"),
+            (false, "disk full: /var/lib/kmsd of node 2"),
         ] {
             let attempt = forwarded(pb::ForwardProposalResponse {
                 outcome: Some(pb::forward_proposal_response::Outcome::Full(reason.to_owned())),
@@ -268,7 +262,7 @@ mod tests {
                 Err(Attempt::Full(text)) => (false, text),
                 _ => panic!("{disk_full:?} {reason}: the rejection is not final"),
             };
-            assert_eq!((is_disk_full, text.as_str()), (expected, reason));
+            assert_eq!((is_disk_full, text.as_str()), (disk_full, reason));
         }
     }
 }

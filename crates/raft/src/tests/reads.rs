@@ -251,7 +251,7 @@ async fn reading_clocks_needs_a_majority() {
     for (node_id, time) in readings {
         assert_eq!(
             (time.local.0, time.corrected.0, time.steady_ms),
-            (1_000_000 + node_id, 1_000_000, Some(node_id))
+            (1_000_000 + node_id, 1_000_000, node_id)
         );
     }
     for other in (1..=3).filter(|id| *id != leader) {

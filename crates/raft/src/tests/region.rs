@@ -346,7 +346,7 @@ impl TestRegion {
             clock: Arc::new(move || crate::ClockReading {
                 local: Timestamp(1_000_000 + node_id),
                 corrected: Timestamp(1_000_000),
-                steady_ms: Some(node_id),
+                steady_ms: node_id,
             }),
             recorder: Arc::clone(&self.recorder),
             feature_level: self.feature_level,

@@ -68,7 +68,7 @@ fn agreed_time(mut readings: Vec<(NodeId, ClockReading)>) -> Option<(Timestamp, 
     if upper.local.since_ms(lower.local) < CLOCK_OFFSET_MS_MAX {
         return Some((lower.local, None));
     }
-    match (lower.steady_ms?, upper.steady_ms?) {
+    match (lower.steady_ms, upper.steady_ms) {
         (lower_ms, upper_ms) if lower_ms.abs_diff(upper_ms) < STEADIER_BY_MS_MIN => None,
         (lower_ms, upper_ms) if lower_ms > upper_ms => Some((lower.corrected, Some(lower_id))),
         _ => Some((upper.corrected, Some(upper_id))),
@@ -96,7 +96,7 @@ fn log_offset_change(offset_ms: Option<i64>, was_off: bool) -> bool {
 mod tests {
     use super::*;
 
-    fn reading(local: u64, corrected: u64, steady_ms: Option<u64>) -> ClockReading {
+    fn reading(local: u64, corrected: u64, steady_ms: u64) -> ClockReading {
         ClockReading {
             local: Timestamp(local),
             corrected: Timestamp(corrected),
@@ -105,19 +105,18 @@ mod tests {
     }
 
     fn agreed(times: &[u64]) -> Option<u64> {
-        let readings = (1..).zip(times.iter().map(|time| reading(*time, *time, Some(0))));
+        let readings = (1..).zip(times.iter().map(|time| reading(*time, *time, 0)));
         agreed_time(readings.collect()).map(|(time, _)| time.0)
     }
 
     #[test]
     fn of_two_different_clocks_the_steadier_one_is_preferred() {
         // The running node's own clock is skewed too, but it knows the region's time.
-        let running = (1, reading(60_000, 50_000, Some(9_000)));
+        let running = (1, reading(60_000, 50_000, 9_000));
         for time in [0, 7_250_000] {
             let beside = |steady_ms| agreed_time(vec![running, (2, reading(time, time, steady_ms))]);
-            assert_eq!(beside(Some(0)), Some((Timestamp(50_000), Some(1))));
-            assert_eq!(beside(Some(8_500)), None);
-            assert_eq!(beside(None), None);
+            assert_eq!(beside(0), Some((Timestamp(50_000), Some(1))));
+            assert_eq!(beside(8_500), None);
         }
     }
 

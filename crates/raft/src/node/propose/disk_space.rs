@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kms_proto::internal::raft::v1 as pb;
-use kms_proto::protocol_text::disk_full;
 use kms_storage::Writable;
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
@@ -64,9 +63,9 @@ impl Core {
             self.start_leadership_transfer(&disks, majority);
             if own < Writable::Removals {
                 let full = names_of_full(&disks);
-                return Err(Attempt::LeaderDiskFull(disk_full(&format!(
-                    "{full}; transferring leadership to another node"
-                ))));
+                return Err(Attempt::LeaderDiskFull(format!(
+                    "disk full: {full}; transferring leadership to another node"
+                )));
             }
         }
 
@@ -83,9 +82,9 @@ impl Core {
             Writable::Accepted | Writable::Membership => "nothing can be changed",
         };
         let full = names_of_full(&disks);
-        Err(Attempt::DiskFull(disk_full(&format!(
-            "{full}; until space is freed, {accepted}"
-        ))))
+        Err(Attempt::DiskFull(format!(
+            "disk full: {full}; until space is freed, {accepted}"
+        )))
     }
 
     fn space_needed(&self, bytes: &Bytes) -> Writable {
