@@ -1,6 +1,6 @@
 //! Stores and binaries of earlier releases, and feature levels.
 
 mod feature_levels;
-mod older_region;
 mod releases;
+mod too_old;
 mod upgrade;

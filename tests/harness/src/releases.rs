@@ -1,5 +1,7 @@
 //! The `kmsd` programs of earlier releases.
 
+use crate::cluster::Cluster;
+use crate::names::NodeName;
 use crate::summary::skipped;
 use anyhow::Context;
 use std::env::consts::ARCH;
@@ -7,6 +9,9 @@ use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The commit of the previous release, the only one that runs beside this one.
+pub const PREVIOUS: &str = "cede5b97";
 
 /// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, or reports
 /// a skip.
@@ -32,4 +37,21 @@ pub fn unpack(packed: &Path, to: &Path) -> anyhow::Result<()> {
         .context("cannot run xz")?;
     anyhow::ensure!(done.success(), "xz cannot unpack {}", packed.display());
     Ok(std::fs::set_permissions(to, Permissions::from_mode(0o700))?)
+}
+
+/// Unpacks a released binary into the cluster's folder, starts `nodes` with it, and returns its path.
+pub fn start_released(cluster: &Cluster, packed: &Path, nodes: &[NodeName]) -> anyhow::Result<PathBuf> {
+    let program = cluster.folder().join(packed.file_stem().context("no file name")?);
+    unpack(packed, &program)?;
+    for node in nodes {
+        cluster.node(node).start(&program, &[])?;
+    }
+    Ok(program)
+}
+
+/// Restarts a node with another binary, and waits until its region is ready.
+pub async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) -> anyhow::Result<()> {
+    cluster.stop(node)?;
+    cluster.node(node).start(binary, &[])?;
+    cluster.region_ready(&node.region).await
 }

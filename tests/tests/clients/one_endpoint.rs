@@ -8,6 +8,7 @@ mod revocations;
 mod site;
 mod storm;
 mod successor;
+mod upgrade;
 
 use anyhow::{Context, ensure};
 use applications::{Applications, Report};

@@ -1,5 +1,5 @@
-//! Upgrades a region under load, node by node, from each release whose binary is available. One node is also
-//! downgraded and one is replaced, while the other region still runs the release.
+//! Upgrades a region from the previous release, under load and node by node. One node is also downgraded and one
+//! is replaced, while the other region still runs the release.
 
 mod access;
 mod grants;
@@ -7,7 +7,7 @@ mod kmip;
 mod stand_in;
 
 use access::Access;
-use kms_domain::feature_level::{CONTINUOUS_BACKUP_LEVEL, FEATURE_LEVEL, FIRST_LEVEL};
+use kms_domain::feature_level::FEATURE_LEVEL;
 use kms_harness::audit::export;
 use kms_harness::audit_callers::{Callers, complete};
 use kms_harness::calls::{
@@ -17,11 +17,12 @@ use kms_harness::cluster::{Cluster, Plan};
 use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered, wait_until_restorable};
 use kms_harness::ledger::{Writers, count, verify};
 use kms_harness::names::NodeName;
-use kms_harness::releases::{released_binary, unpack};
+use kms_harness::releases::{PREVIOUS, released_binary, restart_with_binary, start_released};
 use kms_harness::replacement::{add_node, lead, leader_other_than, purge_logs, remove_node, start_new_node};
 use kms_harness::summary::figure;
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use std::path::Path;
 
 const EAST: &str = "us-east-1";
@@ -31,73 +32,25 @@ const GUARANTEE: &str = "rolling upgrades";
 /// How many keys the writers must create after each step of the upgrade.
 const KEYS_PER_STEP: u64 = 6;
 
-/// Restarts a node with another binary, and waits until its region is ready.
-async fn restart_with_binary(cluster: &Cluster, node: &NodeName, binary: &Path) -> anyhow::Result<()> {
-    cluster.stop(node)?;
-    cluster.node(node).start(binary, &[])?;
-    cluster.region_ready(&node.region).await
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
-async fn rolling_upgrade_from_490e71a_loses_no_write() -> anyhow::Result<()> {
-    upgrade_from("490e71a", 1).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
-async fn rolling_upgrade_from_76a2c35_loses_no_write() -> anyhow::Result<()> {
-    upgrade_from("76a2c35", 10).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
-async fn rolling_upgrade_from_583ec436_loses_no_write() -> anyhow::Result<()> {
-    upgrade_from("583ec436", 11).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_upgrade_from_2e288734_loses_no_write() -> anyhow::Result<()> {
-    upgrade_from("2e288734", 12).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_upgrade_from_5ec3c94d_loses_no_write() -> anyhow::Result<()> {
-    upgrade_from("5ec3c94d", 13).await
-}
-
-/// `level` is the newest feature level that the release supports.
-async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
-    let Some(packed) = released_binary(release) else {
+async fn rolling_upgrade_from_cede5b97_loses_no_write() -> anyhow::Result<()> {
+    let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());
     };
     let one_in_the_west = |plan: &mut Plan| {
         plan.regions.insert(WEST.to_owned(), [1].into());
     };
     let mut cluster = TestCluster::make("upgrade", &[EAST, WEST], 3, one_in_the_west).await?;
-    let (old, new) = (
-        cluster.folder().join("released-kmsd"),
-        cluster.binaries().kmsd.clone(),
-    );
-    unpack(&packed, &old)?;
     // The regions share the folder, so the old one also meets the files that the upgraded one adds.
-    let has_backups = level >= CONTINUOUS_BACKUP_LEVEL;
-    let backups = if has_backups {
-        in_folder(&cluster.folder().join("backups"))?
-    } else {
-        String::new()
-    };
+    let backups = in_folder(&cluster.folder().join("backups"))?;
     configure(&cluster, &backups)?;
-    for node in cluster.nodes() {
-        cluster.node(&node).start(&old, &[])?;
-    }
+    let old = start_released(&cluster, &packed, &cluster.nodes())?;
+    let new = cluster.binaries().kmsd.clone();
     cluster.bring_up().await?;
-    if has_backups {
-        cluster.kmsctl(&["--context", EAST, "backup", "require", "on"])?;
-    }
+    cluster.kmsctl(&["--context", EAST, "backup", "require", "on"])?;
     let shared = create_key(&mut any_kms(&cluster, EAST)?, true).await?;
     replicate(&cluster, EAST, WEST, &shared).await?;
-    let access = Access::create(&cluster, level).await?;
+    let access = Access::create(&cluster).await?;
 
     let writers = Writers::start(&cluster, EAST, 3).await?.paced();
     let nodes = cluster.nodes_of(EAST);
@@ -127,15 +80,13 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     }
     same_state_hash(&cluster, EAST).await?;
     access.before_the_level(&cluster).await?;
-    raise_feature_level(&cluster, level, &shared).await?;
-    if has_backups {
-        for region in [EAST, WEST] {
-            wait_until_covered(&cluster, region).await?;
-            wait_until_restorable(&cluster, region).await?;
-        }
-        let adoption = cluster.kmsctl(&["--context", EAST, "backup", "adopt", "--dry-run"])?;
-        assert!(adoption.contains("has already adopted"), "{adoption}");
+    raise_feature_level(&cluster, &shared).await?;
+    for region in [EAST, WEST] {
+        wait_until_covered(&cluster, region).await?;
+        wait_until_restorable(&cluster, region).await?;
     }
+    let adoption = cluster.kmsctl(&["--context", EAST, "backup", "adopt", "--dry-run"])?;
+    assert!(adoption.contains("has already adopted"), "{adoption}");
     let newer = access.beside_an_old_region(&cluster).await?;
 
     // After the upgrade, a rolling restart loses no audit record.
@@ -161,7 +112,7 @@ async fn upgrade_from(release: &str, level: u32) -> anyhow::Result<()> {
     figure(
         GUARANTEE,
         &format!(
-            "from {release}, {} acknowledged writes kept",
+            "from {PREVIOUS}, {} acknowledged writes kept",
             count(&acknowledged)
         ),
     );
@@ -219,20 +170,15 @@ async fn wait_for_callers(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
     .await
 }
 
-/// Checks that the upgraded nodes keep the release's feature level, and refuse newer features, until an
-/// operator raises it.
-async fn raise_feature_level(cluster: &Cluster, released_level: u32, key: &str) -> anyhow::Result<()> {
+/// Checks that the upgraded nodes keep the release's feature level until an operator raises it.
+async fn raise_feature_level(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
     let node = cluster.nodes_of(EAST).remove(0);
-    assert_eq!(status(cluster, &node).await?.feature_level, released_level);
+    assert_eq!(status(cluster, &node).await?.feature_level, OLDEST_SERVED_LEVEL);
     let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;
     let file = cluster.folder().join("policy.json");
     std::fs::write(&file, policy.replace("key-default-1", "mine"))?;
     let file = file.to_string_lossy();
     let put = ["--context", EAST, "policy", "put", key, &file];
-    if released_level == FIRST_LEVEL {
-        let refused = cluster.kmsctl(&put).unwrap_err().to_string();
-        anyhow::ensure!(refused.contains("needs feature level 2"), "{refused}");
-    }
     cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
     cluster.kmsctl(&put)?;
     let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;

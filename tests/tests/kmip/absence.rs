@@ -2,11 +2,9 @@
 
 use super::regions::wait_for_state;
 use super::*;
-use kms_domain::feature_level::KMIP_LEVEL;
 use kms_harness::aws_profiles::OTHER_ACCOUNT;
 use kms_harness::certificates::CertificateFiles;
 use kms_harness::fault_proxy::FaultProxy;
-use kms_harness::faults;
 use kms_harness::region_links::RegionLinks;
 use kms_harness::test_cluster::THREE_REGIONS;
 use kms_proto::admin::v1::PromoteAfterLossRequest;
@@ -202,20 +200,6 @@ async fn region_added_later_never_answers_not_found_for_older_objects() -> anyho
     wait_for_coverage(&cluster).await?;
     cluster.kill_all(&cluster.nodes_of(REGION))?;
     user.wait_until_absent(SECOND, UNUSED_ID, "free").await?;
-    cluster.passed();
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peer_below_the_kmip_level_counts_as_having_no_objects() -> anyhow::Result<()> {
-    let cluster = plan_pair("kmip-old-peer").await?;
-    let old = &cluster.nodes_of(SECOND)[0];
-    faults::set(&cluster, old, faults::NEWEST_LEVEL, KMIP_LEVEL - 1)?;
-    cluster.bring_up().await?;
-    assert_eq!(cluster.status(old).await?.feature_level, KMIP_LEVEL - 1);
-    cluster.create_administrator(ACCOUNT).await?;
-    let user = User::add(&cluster, "orders")?;
-    user.wait_until_absent(REGION, UNUSED_ID, "free").await?;
     cluster.passed();
     Ok(())
 }

@@ -1,8 +1,6 @@
 //! The sequences of requests that products send, each in its protocol version.
 
 use super::*;
-use kms_domain::feature_level::KMIP_LEVEL;
-use kms_harness::faults;
 use kms_kmip::requests::{gcm, register_opaque_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -268,26 +266,6 @@ async fn rook_gets_its_opaque_key_back_unchanged() -> anyhow::Result<()> {
     );
     refused(client, on(&id, Encrypt, [cbc()]), Reason::IllegalOperation, "Raw").await?;
     client.call(on(&id, Destroy, [])).await?;
-    cluster.passed();
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn opaque_key_is_refused_while_older_nodes_could_not_serve_it() -> anyhow::Result<()> {
-    let cluster = TestCluster::make("kmip-rook-level", &[REGION], 1, |_| ()).await?;
-    let node = &cluster.nodes()[0];
-    enable(&cluster, node)?;
-    faults::set(&cluster, node, faults::NEWEST_LEVEL, KMIP_LEVEL)?;
-    cluster.bring_up().await?;
-    cluster.create_administrator(ACCOUNT).await?;
-    let client = &mut new_client(&cluster, "rook").await?;
-    refused(
-        client,
-        register_opaque_key(&[5; 128]),
-        Reason::GeneralFailure,
-        "feature level 13",
-    )
-    .await?;
     cluster.passed();
     Ok(())
 }

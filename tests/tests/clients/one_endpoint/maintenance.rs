@@ -14,15 +14,17 @@ use tokio::net::UdpSocket;
 /// boto3's read timeout. A call that lasts this long has hung, and only its retry has succeeded.
 const HUNG_AFTER_S: f64 = 60.0;
 
-/// Repeats a call while `work` runs, and checks that none fails or hangs.
-async fn without_failures(
+/// Repeats calls while `work` runs, and checks that none fails or hangs.
+pub(super) async fn without_failures(
     name: &str,
     caller: &mut Caller,
-    call: &Value,
+    calls: &[&Value],
     work: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
-    caller.run("repeat", &[call, call]).await?;
-    caller.succeeds(call).await?;
+    caller.run("repeat", &calls.repeat(2)).await?;
+    for call in calls {
+        caller.succeeds(call).await?;
+    }
     Box::pin(work).await?;
     let Repeated { codes, longest_s } = caller.stop().await?;
     ensure!(
@@ -137,7 +139,7 @@ async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
             caller.succeeds(call).await?;
         }
 
-        without_failures("ClosedRegion", &mut caller, &encrypt(ADMIN, &single), async {
+        without_failures("ClosedRegion", &mut caller, &[&encrypt(ADMIN, &single)], async {
             site.drop_packets([site.base(1) + HTTP]).await?;
             site.await_balancer("nodes-of-us-east-1/", "DOWN").await
         })
@@ -172,21 +174,21 @@ async fn maintenance_fails_no_call() -> anyhow::Result<()> {
             encrypt(ADMIN, site.key_arn()),
             encrypt(ADMIN, &site.create_key("").await?),
         );
-        without_failures("RollingRestart", &mut caller, &single, async {
+        without_failures("RollingRestart", &mut caller, &[&single], async {
             for id in 1..=3 {
                 site.restart(id).await?;
             }
             site.heal().await
         })
         .await?;
-        without_failures("BalancerOffline", &mut caller, &single, async {
+        without_failures("BalancerOffline", &mut caller, &[&single], async {
             site.drop_matching(&["ip saddr 127.0.0.2", "ip daddr 127.0.0.2"])
                 .await?;
             tokio::time::sleep(Duration::from_secs(3)).await;
             site.heal().await
         })
         .await?;
-        without_failures("ClosedPort", &mut caller, &single, async {
+        without_failures("ClosedPort", &mut caller, &[&single], async {
             let busiest = site.nodes_by_connections().await?[0];
             site.drop_packets([site.base(busiest) + HTTP]).await?;
             site.await_balancer(&format!("nodes-of-us-east-1/us-east-1.{busiest}"), "DOWN")
@@ -194,7 +196,7 @@ async fn maintenance_fails_no_call() -> anyhow::Result<()> {
         })
         .await?;
         site.heal().await?;
-        without_failures("Flapping", &mut caller, &single, async {
+        without_failures("Flapping", &mut caller, &[&single], async {
             for _ in 0..rounds(1, 6) {
                 site.drop_packets((1..=3).flat_map(|id| [HTTP, PROBES].map(|offset| site.base(id) + offset)))
                     .await?;
@@ -204,7 +206,7 @@ async fn maintenance_fails_no_call() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
-        without_failures("ReloadAndFreeze", &mut caller, &linked, async {
+        without_failures("ReloadAndFreeze", &mut caller, &[&linked], async {
             site.start_haproxy("prod")?;
             site.signal(&[1, 2, 3], Signal::SIGSTOP)?;
             site.await_balancer("nodes-of-us-east-1/", "DOWN").await

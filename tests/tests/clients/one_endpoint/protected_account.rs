@@ -5,7 +5,7 @@ use super::caller::{Caller, on_key};
 use super::site::{ENDPOINT_PORT, Layout, Site};
 use super::{Fault, Region, WITHIN, ensure_no_failures, isolated_with_tools, serve, warm_up};
 use anyhow::Context;
-use kms_harness::releases::{released_binary, unpack};
+use kms_harness::releases::{PREVIOUS, released_binary, unpack};
 use kms_harness::terraform::{Terraform, provider_mirror};
 use nix::sys::signal::Signal;
 use std::fs;
@@ -19,8 +19,8 @@ async fn default_key_survives_either_site() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn default_key_of_release_2e288734_survives_after_its_conversion() -> anyhow::Result<()> {
-    let Some(packed) = released_binary("2e288734") else {
+async fn default_key_of_the_previous_release_survives_after_its_conversion() -> anyhow::Result<()> {
+    let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());
     };
     isolated_with_tools(async || Box::pin(run(Some(&packed))).await).await

@@ -281,11 +281,25 @@ impl Site {
 
     /// Stops a node of us-east-1 if it runs, starts it, and waits until it is ready.
     pub(super) async fn restart(&self, id: u16) -> anyhow::Result<()> {
-        let node = self.node("us-east-1", id);
+        self.restart_node(&self.node("us-east-1", id), self.base(id))
+            .await
+    }
+
+    /// Like [`Site::restart`], for the only node of another region.
+    pub(super) async fn restart_peer(&self, region: &str) -> anyhow::Result<()> {
+        let (_, base) = self
+            .peers
+            .iter()
+            .find(|(name, _)| *name == region)
+            .context("no such region")?;
+        self.restart_node(&self.node(region, 1), *base).await
+    }
+
+    async fn restart_node(&self, node: &NodeFiles, base: u16) -> anyhow::Result<()> {
         node.signal(Signal::SIGTERM)?;
         node.wait_gone(WITHIN)?;
-        start_node(&node, &self.kmsd)?;
-        until("the node", WITHIN, || http_get(self.base(id) + PROBES, "/readyz"))
+        start_node(node, &self.kmsd)?;
+        until("the node", WITHIN, || http_get(base + PROBES, "/readyz"))
             .await
             .map(drop)
     }

@@ -1,8 +1,7 @@
-//! Access keys keep exactly their permissions through an upgrade, including from a release without IAM users.
+//! Access keys keep exactly their permissions through an upgrade.
 
 use super::{EAST, WEST};
 use aws_sdk_kms::error::ProvideErrorMetadata;
-use kms_domain::feature_level::IAM_LEVEL;
 use kms_harness::aws_profiles::AwsCredentials;
 use kms_harness::aws_sdk::client;
 use kms_harness::calls::{SETTLED, iam, new_user};
@@ -16,8 +15,6 @@ const UNRECOGNIZED: &str = "UnrecognizedClientException";
 
 /// Three administrators that the release created.
 pub(super) struct Access {
-    /// Whether the release supports IAM users.
-    release_has_users: bool,
     stays: AwsCredentials,
     demoted: AwsCredentials,
     leaves: AwsCredentials,
@@ -47,11 +44,10 @@ async fn soon(
 }
 
 impl Access {
-    pub(super) async fn create(cluster: &TestCluster, released_level: u32) -> anyhow::Result<Self> {
+    pub(super) async fn create(cluster: &TestCluster) -> anyhow::Result<Self> {
         let node = &cluster.nodes_of(EAST)[0];
         let of = |name: &str| cluster.create_access_key(node, format!("arn:aws:iam::{ACCOUNT}:user/{name}"));
         Ok(Self {
-            release_has_users: released_level >= IAM_LEVEL,
             stays: cluster.create_administrator(ACCOUNT).await?,
             demoted: of("demoted").await?,
             leaves: of("leaves").await?,
@@ -67,25 +63,8 @@ impl Access {
     }
 
     pub(super) async fn before_the_level(&self, cluster: &TestCluster) -> anyhow::Result<()> {
-        let created = iam(cluster, EAST, &["CreateUser", "UserName=early"]);
-        if self.release_has_users {
-            created?;
-        } else {
-            let refused = created.unwrap_err();
-            assert!(refused.to_string().contains("feature level 7"), "{refused}");
-        }
+        iam(cluster, EAST, &["CreateUser", "UserName=early"])?;
         self.all_administer(cluster).await
-    }
-
-    /// Returns the error that a region at the release's level gives a user without permissions. A level
-    /// without users would treat the access key as an administrator's, so such a region must not receive the
-    /// key at all.
-    fn refusal_at_released_level(&self) -> &'static str {
-        if self.release_has_users {
-            DENIED
-        } else {
-            UNRECOGNIZED
-        }
     }
 
     /// Changes permissions while the other region runs the release. Returns the access key of a user without
@@ -112,14 +91,14 @@ impl Access {
         expect(cluster, EAST, &self.leaves, UNRECOGNIZED).await?;
         soon(cluster, WEST, &self.leaves, UNRECOGNIZED).await?;
         expect(cluster, WEST, &newer, ALLOWED).await.unwrap_err();
-        soon(cluster, WEST, &newer, self.refusal_at_released_level()).await?;
+        soon(cluster, WEST, &newer, DENIED).await?;
         expect(cluster, WEST, &self.stays, ALLOWED).await?;
         Ok(newer)
     }
 
     /// Raises the feature level of the other region, now upgraded, and checks the permissions there.
     pub(super) async fn in_both(&self, cluster: &TestCluster, newer: &AwsCredentials) -> anyhow::Result<()> {
-        expect(cluster, WEST, newer, self.refusal_at_released_level()).await?;
+        expect(cluster, WEST, newer, DENIED).await?;
         cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
         until("the other region to receive the users", SETTLED, || async {
             // These two results must hold at every moment, so a failure panics instead of being retried.

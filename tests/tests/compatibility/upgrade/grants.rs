@@ -1,6 +1,6 @@
-//! An upgraded owner of protected keys has a partner that still runs release 0.5.0.
+//! Release 0.6.0 paused the grants for a partner that ran 0.5.0. They resume once both are upgraded.
 
-use super::{EAST, WEST, released_binary, restart_with_binary, unpack};
+use super::{EAST, PREVIOUS, WEST, released_binary, restart_with_binary, start_released};
 use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{SETTLED, kmsctl_json, new_user};
@@ -12,16 +12,15 @@ use kms_harness::wait::until;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn grants_reach_a_partner_of_release_5ec3c94d_after_its_upgrade() -> anyhow::Result<()> {
-    let Some(packed) = released_binary("5ec3c94d") else {
+#[ignore = "long tier"]
+async fn paused_grants_reach_the_partner_after_the_upgrade() -> anyhow::Result<()> {
+    let Some((owner, partner)) = released_binary(PREVIOUS).zip(released_binary("5ec3c94d")) else {
         return Ok(());
     };
     let cluster = TestCluster::make("old_partner_grants", &[EAST, WEST], 1, |_| ()).await?;
-    let old = cluster.folder().join("released-kmsd");
-    let west = NodeName::new(WEST, 1);
-    unpack(&packed, &old)?;
     pair_as_stand_ins(&cluster)?;
-    cluster.node(&west).start(&old, &[])?;
+    start_released(&cluster, &owner, &cluster.nodes_of(EAST))?;
+    start_released(&cluster, &partner, &cluster.nodes_of(WEST))?;
     cluster.bring_up().await?;
 
     let at_owner = |line: &str| kmsctl_json(&cluster, EAST, &Vec::from_iter(line.split(' ')));
@@ -47,8 +46,9 @@ async fn grants_reach_a_partner_of_release_5ec3c94d_after_its_upgrade() -> anyho
     };
     until("an empty outbox", SETTLED, || has_settled("at risk: grants")).await?;
 
-    restart_with_binary(&cluster, &west, &cluster.binaries().kmsd).await?;
-    cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
+    for region in [EAST, WEST] {
+        restart_with_binary(&cluster, &NodeName::new(region, 1), &cluster.binaries().kmsd).await?;
+    }
     until("the copy of the grant", SETTLED, || has_settled("protected")).await?;
 
     let stand_in = AwsClient::new(&cluster, WEST, 0)?.signing_for(EAST);

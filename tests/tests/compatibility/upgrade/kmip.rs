@@ -1,6 +1,6 @@
-//! An upgraded region shares KMIP objects with one that still runs release 0.4.0.
+//! An upgraded region shares KMIP objects with one that still runs the previous release.
 
-use super::{EAST, WEST, released_binary, restart_with_binary, unpack};
+use super::{EAST, PREVIOUS, WEST, released_binary, restart_with_binary, start_released};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::kmip::{Client, add_client, enable, wait_for_coverage};
 use kms_harness::names::NodeName;
@@ -9,20 +9,15 @@ use kms_kmip::KmipOperation::Activate;
 use kms_kmip::requests::{import, name, on, register_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn objects_are_shared_with_release_2e288734_and_survive_an_outage_after_its_upgrade()
--> anyhow::Result<()> {
-    let Some(packed) = released_binary("2e288734") else {
+async fn objects_are_shared_with_the_previous_release_and_survive_an_outage() -> anyhow::Result<()> {
+    let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());
     };
     let cluster = TestCluster::make("old_kmip_peer", &[EAST, WEST], 1, |_| ()).await?;
-    let (old, [east, west]) = (
-        cluster.folder().join("released-kmsd"),
-        [EAST, WEST].map(|region| NodeName::new(region, 1)),
-    );
-    unpack(&packed, &old)?;
+    let [east, west] = [EAST, WEST].map(|region| NodeName::new(region, 1));
     enable(&cluster, &east)?;
     enable(&cluster, &west)?;
-    cluster.node(&east).start(&old, &[])?;
+    start_released(&cluster, &packed, &cluster.nodes_of(EAST))?;
     cluster.bring_up().await?;
     cluster.create_administrator(ACCOUNT).await?;
     let files = add_client(&cluster, "orders", "orders")?;
@@ -30,7 +25,7 @@ async fn objects_are_shared_with_release_2e288734_and_survive_an_outage_after_it
         &mut Client::connect(&cluster, &east, &files).await?,
         &mut Client::connect(&cluster, &west, &files).await?,
     );
-    // Until a heartbeat shows the peer's feature level, a new name fails with a retryable error.
+    // Until a heartbeat shows the peer's coverage, a new name fails with a retryable error.
     wait_for_coverage(&cluster).await?;
 
     let ids = [
@@ -45,24 +40,12 @@ async fn objects_are_shared_with_release_2e288734_and_survive_an_outage_after_it
             [[1; 32], [2; 32]]
         );
     }
-    let requests = [
-        on(&ids[0], Activate, []),
-        import("150", &register_key(&[3; 32], &[])),
-    ];
-    for request in &requests {
-        let error = current.call(request.clone()).await.unwrap_err().to_string();
-        assert!(
-            error.contains("level 13") || error.contains("primary region"),
-            "{error}"
-        );
-    }
+    current.call(on(&ids[0], Activate, [])).await?;
 
     restart_with_binary(&cluster, &east, &cluster.binaries().kmsd).await?;
     cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
     wait_for_coverage(&cluster).await?;
-    for request in requests {
-        current.call(request).await?;
-    }
+    current.call(import("150", &register_key(&[3; 32], &[]))).await?;
     cluster.kill(&east)?;
     assert_eq!(current.locate(&[]).await?, [&ids[0], &ids[1], "150"]);
     cluster.passed();

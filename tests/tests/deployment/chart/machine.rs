@@ -16,7 +16,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The commit and the version of the release that is installed first.
-const PREVIOUS: (&str, &str) = ("5ec3c94d", "0.5.0");
+const PREVIOUS: (&str, &str) = (
+    kms_harness::releases::PREVIOUS,
+    kms_proto::floor::PREVIOUS_RELEASE,
+);
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 
 /// The repository in the manual's `site.yaml`. The images are imported under this name, and never pulled.

@@ -8,7 +8,7 @@ use kms_harness::continuous_backup::{configure, wait_until_covered, wait_until_p
 use kms_harness::documented_commands::fenced_blocks;
 use kms_harness::interop::python;
 use kms_harness::programs::shell;
-use kms_harness::releases::{released_binary, unpack};
+use kms_harness::releases::{self, PREVIOUS, released_binary};
 use kms_harness::s3::S3Server;
 use kms_harness::s3_proxy::{S3Proxy, Traffic};
 use kms_harness::summary::{figure, skipped};
@@ -37,12 +37,8 @@ async fn plan(test: &str, nodes: u64) -> anyhow::Result<Option<(Scene, S3Proxy, 
 /// Starts the region with the server of a release, and requires backups.
 async fn start_released(scene: &Scene, packed: &Path) -> anyhow::Result<()> {
     let cluster = &scene.cluster;
-    let program = cluster.folder().join("released-kmsd");
-    unpack(packed, &program)?;
     configure(cluster, &scene.sections)?;
-    for node in cluster.nodes() {
-        cluster.node(&node).start(&program, &[])?;
-    }
+    releases::start_released(cluster, packed, &cluster.nodes())?;
 
     cluster.bring_up().await?;
     wait_until_covered(cluster, LOST).await?;
@@ -190,8 +186,8 @@ async fn running_region_notices_a_takeover_of_a_write_once_bucket() -> anyhow::R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn release_0_5_0_and_this_one_notice_each_others_takeover() -> anyhow::Result<()> {
-    let Some(packed) = released_binary(RELEASE_0_5_0) else {
+async fn previous_release_and_this_one_notice_each_others_takeover() -> anyhow::Result<()> {
+    let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());
     };
     let Some((scene, _proxy, _server)) = plan("released-owner", 1).await? else {

@@ -1,13 +1,12 @@
 //! A store covers the log only if it is the region's own, and the nodes share it.
 
 use super::{LOST, Scene, reported};
-use kms_domain::feature_level::CONTINUOUS_BACKUP_LEVEL;
 use kms_harness::calls::{SETTLED, any_kms, create_key};
 use kms_harness::continuous_backup::{
     configure, in_folder, progress, stored_files, toggle_mount, wait_until_covered,
 };
-use kms_harness::faults;
 use kms_harness::names::NodeName;
+use kms_harness::releases::{released_binary, start_released};
 use kms_harness::replacement::{lead, wait_for_leader};
 use kms_harness::seals::assert_fails;
 use kms_harness::test_cluster::append_config;
@@ -73,29 +72,19 @@ async fn backups_cannot_be_required_until_the_nodes_share_their_folder() -> anyh
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn unshared_folders_only_warn_below_level_13_and_then_hold_keys_back() -> anyhow::Result<()> {
+async fn unshared_folders_of_release_2e288734_hold_keys_back_after_its_upgrade() -> anyhow::Result<()> {
+    let Some(packed) = released_binary("2e288734") else {
+        return Ok(());
+    };
     let mut scene = Scene::plan("own-disks-12", 3).await?;
     configure_mount_points(&scene)?;
-    let mut level_files = Vec::new();
-    for node in scene.cluster.nodes() {
-        level_files.push(faults::set(
-            &scene.cluster,
-            &node,
-            faults::NEWEST_LEVEL,
-            CONTINUOUS_BACKUP_LEVEL,
-        )?);
-    }
+    start_released(&scene.cluster, &packed, &scene.cluster.nodes())?;
     scene.cluster.bring_up().await?;
+    wait_until_covered(&scene.cluster, LOST).await?;
     scene.cluster.kmsctl(&["backup", "require", "on"])?;
-    scene
-        .expect("backup_store_local", "does not find", "warning", "Mount the same")
-        .await?;
-
-    scene
-        .restart_after(|| Ok(level_files.iter().try_for_each(fs::remove_file)?))
-        .await?;
     scene.use_new_key().await?;
-    scene.cluster.kmsctl(&["region", "raise-feature-level"])?;
+
+    scene.restart_after(|| Ok(())).await?;
     let key = scene.held_back_key().await?;
     scene
         .expect("backup_store_local", "does not find", "failing", "backup adopt")

@@ -1,0 +1,115 @@
+//! An operator tries a rolling upgrade from a release that is too old for one.
+
+use super::{EAST, UPGRADE_STEP, assert_mentions, expect_upgrade_advice};
+use anyhow::ensure;
+use kms_harness::calls::{SETTLED, create_key, encrypt, log_lines, same_state_hash, status};
+use kms_harness::cluster::Cluster;
+use kms_harness::ledger::decrypt;
+use kms_harness::names::NodeName;
+use kms_harness::releases::{released_binary, restart_with_binary, start_released};
+use kms_harness::restore::kmsd;
+use kms_harness::test_cluster::TestCluster;
+use kms_harness::wait::until;
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
+
+const PLAINTEXT: &[u8] = b"kept";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_among_release_5ec3c94d_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
+    try_rolling_upgrade("5ec3c94d", 13).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn node_among_each_earlier_release_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
+    for (release, level) in [
+        ("490e71a", 1),
+        ("76a2c35", 10),
+        ("583ec436", 11),
+        ("2e288734", 12),
+    ] {
+        try_rolling_upgrade(release, level).await?;
+    }
+    Ok(())
+}
+
+async fn try_rolling_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
+    let Some(packed) = released_binary(release) else {
+        return Ok(());
+    };
+    let cluster = TestCluster::make("old_members", &[EAST], 3, |_| ()).await?;
+    let [first, second, third] = [1, 2, 3].map(|id| NodeName::new(EAST, id));
+    let old = start_released(&cluster, &packed, &cluster.nodes())?;
+    let new = &cluster.binaries().kmsd;
+    cluster.bring_up().await?;
+    let mut ciphertexts = vec![use_new_key(&cluster, &first).await?];
+
+    // Both checks warn before the restart, and the check of the files also does so for a stopped node.
+    expect_upgrade_advice(&cluster, EAST).await?;
+    let refused = cluster.kmsctl(&["region", "check-restart", "1"]).unwrap_err();
+    assert_mentions(refused, UPGRADE_STEP);
+    assert_mentions(check_files(&cluster, &first)?, UPGRADE_STEP);
+    cluster.stop(&first)?;
+    assert_mentions(
+        check_files(&cluster, &first)?,
+        &format!("has feature level {level}."),
+    );
+
+    // The upgraded node says why it serves nobody. The others keep serving, at their own level.
+    cluster.start(&first)?;
+    until("the node to name the old members", SETTLED, || async {
+        let status = cluster.status(&first).await?;
+        ensure!(
+            status.not_serving_reason().contains("Upgrade node 2 and node 3"),
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    let refused = create_key(&mut cluster.kms(&first)?, false).await.unwrap_err();
+    assert_mentions(format!("{refused:#}"), "roll this node back");
+    expect_upgrade_advice(&cluster, EAST).await?;
+    ciphertexts.push(use_new_key(&cluster, &second).await?);
+    assert_eq!(status(&cluster, &second).await?.feature_level, level);
+
+    restart_with_binary(&cluster, &first, &old).await?;
+    ciphertexts.push(use_new_key(&cluster, &first).await?);
+
+    // A majority of upgraded nodes raises the level, which stops the remaining old node.
+    for node in [&first, &second] {
+        cluster.stop(node)?;
+        cluster.start(node)?;
+    }
+    ciphertexts.push(use_new_key(&cluster, &first).await?);
+    assert_eq!(status(&cluster, &first).await?.feature_level, OLDEST_SERVED_LEVEL);
+    until("the old node to exit", SETTLED, || async {
+        ensure!(cluster.node(&third).running().is_none(), "it is still running");
+        Ok(())
+    })
+    .await?;
+    assert!(!log_lines(&cluster, &third, "upgrade")?.is_empty());
+
+    restart_with_binary(&cluster, &third, new).await?;
+    same_state_hash(&cluster, EAST).await?;
+    for ciphertext in &ciphertexts {
+        assert_eq!(decrypt(&mut cluster.kms(&third)?, ciphertext).await?, PLAINTEXT);
+    }
+    assert!(!check_files(&cluster, &third)?.contains("upgrade"));
+    cluster.passed();
+    Ok(())
+}
+
+/// Returns a ciphertext under a new key, once the node serves.
+async fn use_new_key(cluster: &Cluster, node: &NodeName) -> anyhow::Result<Vec<u8>> {
+    until(&format!("{node} to serve"), SETTLED, || async {
+        let mut kms = cluster.kms(node)?;
+        let key = create_key(&mut kms, false).await?;
+        encrypt(&mut kms, &key, PLAINTEXT).await
+    })
+    .await
+}
+
+fn check_files(cluster: &Cluster, node: &NodeName) -> anyhow::Result<String> {
+    let config = cluster.node(node).config().display().to_string();
+    kmsd(cluster, &["check-config", "--files", "--config", &config])
+}
