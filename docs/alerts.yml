@@ -265,7 +265,7 @@ groups:
         annotations:
           summary: "{{ $labels.region }} is fenced after a restore or rollback, and rejects all cryptographic requests."
           runbook: "`kmsctl status` prints the remaining steps: docs/runbooks/lost-disks.md."
-      # Older releases do not export their backup interval. For them, the limit is two days.
+      # The limit is two backup intervals, or two days in a region that exports no interval.
       - alert: KmsBackupOld
         expr: >-
           (min by (region) (kms_backup_age_seconds) < +Inf)

@@ -115,7 +115,7 @@ resources:
   limits: { memory: 2Gi }
 
 # How long a restarted pod must stay ready before an upgrade restarts the next one. Cluster DNS commonly caches the
-# pod's old address for 30 seconds, and images before 0.6.0 become ready without waiting for that.
+# pod's old address for 30 seconds.
 minReadySeconds: 35
 # With false, pods may share a machine if there are too few. Losing that machine can then lose the quorum.
 separateMachines: true
