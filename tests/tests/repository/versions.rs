@@ -1,12 +1,31 @@
-//! Checks how a build finds its commit, and which version its packages get.
+//! Checks how a build finds its commit, which version its packages get, and which versions the manual names.
 
-use super::files;
+use super::{files, markdown};
 use kms_harness::scratch::Scratch;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The files and folders that make up the manual, including the comments of example configurations.
+const MANUAL: [&str; 6] = [
+    "README.md",
+    "SECURITY.md",
+    "cluster-configs",
+    "docs",
+    "examples",
+    "packaging",
+];
+const MANUAL_EXTENSIONS: [&str; 4] = ["md", "toml", "yaml", "yml"];
+
+/// The parts of the manual that may name feature levels and earlier releases.
+const PAGES_WITH_HISTORY: [&str; 3] = [
+    "docs/internals",
+    "docs/operations/upgrades.md",
+    // Each figure names the release on which it was measured.
+    "docs/reference/performance.md",
+];
 
 /// Runs a command in `folder`, and returns its output or its error message.
 fn run(folder: &Path, command: &mut Command) -> anyhow::Result<String> {
@@ -116,4 +135,80 @@ fn examples_and_the_changelog_name_the_current_version() -> anyhow::Result<()> {
         );
     }
     Ok(())
+}
+
+/// Returns the numbered feature levels in `text`, and the `releases` that it names.
+fn levels_and_releases(text: &str, releases: &[&str]) -> Vec<String> {
+    // A link's destination can stand between "level" and its number.
+    let mut parts = text.split("](");
+    let mut prose = parts.next().unwrap_or_default().to_lowercase();
+    for part in parts {
+        let rest = part.split_once(')').map_or(part, |(_, rest)| rest);
+        prose.push_str(&rest.to_lowercase());
+    }
+
+    // Words keep their full stops, so that "level" at the end of a sentence has no number.
+    let words: Vec<&str> = prose
+        .split(|c: char| !c.is_ascii_alphanumeric() && !"._|".contains(c))
+        .filter(|word| !word.is_empty())
+        .collect();
+    let levels = words
+        .windows(2)
+        .filter(|pair| matches!(pair[0], "level" | "levels"))
+        .filter_map(|pair| pair[1].trim_end_matches('.').parse::<u32>().ok())
+        .map(|level| format!("level {level}"));
+    let named_releases = words
+        .iter()
+        .map(|word| word.trim_start_matches('v').trim_end_matches('.'))
+        .filter(|word| releases.contains(word))
+        .map(str::to_owned);
+    levels.chain(named_releases).collect()
+}
+
+/// The manual describes today's product. What changed belongs in the changelog and the guide to upgrades.
+#[test]
+fn manual_names_no_feature_level_or_earlier_release() -> anyhow::Result<()> {
+    let changelog = files::read("CHANGELOG.md")?;
+    let earlier_releases: Vec<&str> = markdown::sections(&changelog)
+        .iter()
+        .filter_map(|section| section.heading.split_once(" ("))
+        .map(|(release, _date)| release)
+        .filter(|release| release.starts_with(|c: char| c.is_ascii_digit()) && *release != VERSION)
+        .collect();
+    assert!(earlier_releases.contains(&"0.1.0"), "{earlier_releases:?}");
+
+    let (mut checked, mut found) = (0, Vec::new());
+    for path in files::list("")? {
+        let is_checked = MANUAL.iter().any(|part| path.starts_with(part))
+            && !PAGES_WITH_HISTORY.iter().any(|part| path.starts_with(part))
+            && MANUAL_EXTENSIONS
+                .iter()
+                .any(|extension| files::has_extension(&path, extension));
+        if !is_checked {
+            continue;
+        }
+        checked += 1;
+        for mention in levels_and_releases(&files::read(&path)?, &earlier_releases) {
+            found.push(format!("{}: {mention}", path.display()));
+        }
+    }
+    assert!(checked > 50, "found only {checked} pages");
+    assert!(
+        found.is_empty(),
+        "reword these, or move them to docs/operations/upgrades.md: {found:#?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn levels_and_releases_are_found_across_links_and_lines() {
+    let releases = ["0.1.0", "0.5.0"];
+    let history = "From [feature level](upgrades.md#versions) 14, or Level\n# 7. Not in v0.5.0 or 0.1.0.";
+    assert_eq!(
+        levels_and_releases(history, &releases),
+        ["level 14", "level 7", "0.5.0", "0.1.0"]
+    );
+
+    let present = "Set the log level.\n2. Use 10.1.0.5 or 0.7.0. | Nesting level | 32 | feature_level 1";
+    assert!(levels_and_releases(present, &releases).is_empty());
 }
