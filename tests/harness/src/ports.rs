@@ -14,7 +14,8 @@ const FIRST: u16 = 10_000;
 const LAST: u16 = 32_000;
 
 /// The first port of the clusters stored in `tests/releases`. It is fixed, because their state contains the
-/// addresses of their peer regions.
+/// addresses of their nodes and peer regions. The stored failover also uses ports up to 25,599, which belong to
+/// no other block.
 const RELEASES: u16 = 25_000;
 
 /// A block of ports that no other test process uses while this value lives.

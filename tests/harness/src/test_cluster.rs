@@ -76,6 +76,18 @@ impl TestCluster {
     /// # Errors
     /// Fails if the cluster's ports stay in use, or if files cannot be read or written.
     pub async fn from_release(store: &Path, regions: &[&str]) -> anyhow::Result<Self> {
+        Self::from_release_with(store, regions, |_| ()).await
+    }
+
+    /// Like [`TestCluster::from_release`], but lets `change` adjust the plan first.
+    ///
+    /// # Errors
+    /// Fails like [`TestCluster::from_release`].
+    pub async fn from_release_with(
+        store: &Path,
+        regions: &[&str],
+        change: impl FnOnce(&mut Plan),
+    ) -> anyhow::Result<Self> {
         let ports = until(
             "another release test to free its ports",
             RELEASES_WITHIN,
@@ -84,7 +96,8 @@ impl TestCluster {
         .await?;
         let scratch = Scratch::new("releases")?;
         copy_folder(store, scratch.path())?;
-        let plan = Plan::new("local", regions, 1, ports.base());
+        let mut plan = Plan::new("local", regions, 1, ports.base());
+        change(&mut plan);
         Self::open_or_create(plan, scratch, ports)
     }
 

@@ -8,15 +8,19 @@ mod access;
 mod admissions;
 mod audit;
 mod expected;
+mod failover;
 mod key_stores;
 mod keys;
+mod killed_region;
 mod kmip;
 mod level_12;
 mod level_13;
+mod level_14;
 mod seals;
 
 use anyhow::Context;
 use expected::{assert_contains, object, text, time};
+use jiff::Timestamp;
 use kms_domain::feature_level::NEWEST_RELEASED_LEVEL;
 use kms_harness::aws_client::AwsClient;
 use kms_harness::calls::{kmsctl_json, status};
@@ -26,17 +30,17 @@ use kms_harness::names::NodeName;
 use kms_harness::operators::{add_operator, two_operators};
 use kms_harness::restore::{kmsd, plan_first, restore_on};
 use kms_harness::test_cluster::{TestCluster, append_config};
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 const EAST: &str = "us-east-1";
 const WEST: &str = "eu-west-1";
 
-/// How long after the creation of its newest key a store's clock resumes. This is later than its last log
-/// entry.
+/// How long after its last known change a store's clock resumes. This is later than its last log entry.
 const CLOCK_AHEAD_MS: i64 = 120_000;
 
 /// The settings that the stores with access control were created with.
@@ -59,20 +63,54 @@ fn stores_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
 }
 
+/// The commits of the releases that have a folder.
+fn stored_releases() -> anyhow::Result<Vec<String>> {
+    let mut releases = Vec::new();
+    for entry in stores_folder().read_dir()? {
+        let entry = entry?;
+        if entry.path().is_dir() {
+            releases.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    Ok(releases)
+}
+
+fn read_expected(folder: &Path) -> anyhow::Result<Value> {
+    let path = folder.join("expected.json");
+    let contents = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(serde_json::from_slice(&contents)?)
+}
+
+/// Returns the offset that makes a node's clock resume shortly after `last_change`.
+fn clock_offset_ms(last_change: Timestamp) -> anyhow::Result<i64> {
+    let now_ms = i64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+    Ok(last_change.as_millisecond() + CLOCK_AHEAD_MS - now_ms)
+}
+
+/// Deletes a node's state image, so that the node must read its snapshot and replay its log.
+fn delete_image(cluster: &TestCluster, node: &NodeName) -> anyhow::Result<()> {
+    Ok(fs::remove_dir_all(cluster.node(node).data().join("image"))?)
+}
+
+/// Checks the level at which a stored region serves. Its leader raises it to the floor, and no further.
+async fn check_level(cluster: &TestCluster, node: &NodeName, stored_level: u32) -> anyhow::Result<()> {
+    let level = status(cluster, node).await?.feature_level;
+    assert_eq!(level, stored_level.max(OLDEST_SERVED_LEVEL), "{node}");
+    Ok(())
+}
+
 impl Store {
     fn read(release: &str) -> anyhow::Result<Self> {
         let folder = stores_folder().join(release);
-        let mut expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json"))?)?;
+        let mut expected = read_expected(&folder)?;
         let last_uses = access::take_last_uses(&mut expected);
         let keys = object(&expected["east"])?.values();
         let newest = keys.filter_map(|key| time(&key["key"]["CreationDate"])).max();
-        let newest_ms = newest.context("no key has a creation date")?.as_millisecond();
-        let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
         Ok(Self {
             folder,
             expected,
             last_uses,
-            clock_offset_ms: newest_ms + CLOCK_AHEAD_MS - now_ms,
+            clock_offset_ms: clock_offset_ms(newest.context("no key has a creation date")?)?,
         })
     }
 
@@ -105,27 +143,30 @@ impl Store {
 
 #[test]
 fn every_stored_release_is_listed() -> anyhow::Result<()> {
-    let sources = [include_str!("releases.rs"), include_str!("upgrade.rs")].concat();
-    let mut newest_level = None;
-    for entry in stores_folder().read_dir()? {
-        let entry = entry?;
-        if !entry.path().is_dir() {
-            continue;
-        }
-        let release = entry.file_name().to_string_lossy().into_owned();
-        for test in [
-            format!("store_of_release_{release}_opens_completely"),
-            format!("rolling_upgrade_from_{release}_loses_no_write"),
-        ] {
-            assert!(sources.contains(&format!("fn {test}(")), "add the test {test}");
-        }
-        newest_level = newest_level.max(Store::read(&release)?.expected["rights"]["feature_level"].as_u64());
+    let sources = [
+        include_str!("releases.rs"),
+        include_str!("releases/killed_region.rs"),
+        include_str!("upgrade.rs"),
+    ]
+    .concat();
+    let require = |test: String| assert!(sources.contains(&format!("fn {test}(")), "add the test {test}");
+
+    let mut levels = Vec::new();
+    for release in stored_releases()? {
+        require(format!("store_of_release_{release}_opens_completely"));
+        require(format!("killed_region_of_release_{release}_loses_no_write"));
+        let level = Store::read(&release)?.expected["rights"]["feature_level"].as_u64();
+        levels.push((level, release));
     }
+
+    // Only the newest release's programs can run beside this version.
+    let (level, newest) = levels.into_iter().max().context("no release is stored")?;
     assert_eq!(
-        newest_level,
+        level,
         Some(NEWEST_RELEASED_LEVEL.into()),
         "add the newest release's store"
     );
+    require(format!("rolling_upgrade_from_{newest}_loses_no_write"));
     Ok(())
 }
 
@@ -154,6 +195,34 @@ async fn store_of_release_5ec3c94d_opens_completely() -> anyhow::Result<()> {
     open_store(&Store::read("5ec3c94d")?, 13).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_cede5b97_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("cede5b97")?, 14).await
+}
+
+/// us-east-1 reads its snapshot and the entries after it, and eu-west-1 replays its whole log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_cede5b97_opens_without_its_images() -> anyhow::Result<()> {
+    let store = Store::read("cede5b97")?;
+    let cluster = store.cluster(&[EAST, WEST]).await?;
+    for node in cluster.nodes() {
+        delete_image(&cluster, &node)?;
+    }
+
+    cluster.bring_up().await?;
+    level_14::check_snapshot(&cluster, &store.expected["level_14"]["snapshot"]).await?;
+    for region in [EAST, WEST] {
+        access::check_last_uses(&cluster, region, &store.last_uses)?;
+    }
+    for region in [EAST, WEST] {
+        access::check_operator_view(&cluster, region, &store.expected["rights"]["operated"][region])?;
+        check_contents(&cluster, &store, region).await?;
+    }
+    level_14::check_copies(&cluster, &store).await?;
+    cluster.passed();
+    Ok(())
+}
+
 async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     let cluster = store.cluster(&[EAST, WEST]).await?;
     cluster.bring_up().await?;
@@ -163,8 +232,7 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
         access::check_last_uses(&cluster, region, &store.last_uses)?;
     }
     for region in [EAST, WEST] {
-        let node = NodeName::new(region, 1);
-        assert_eq!(status(&cluster, &node).await?.feature_level, level, "{region}");
+        check_level(&cluster, &NodeName::new(region, 1), level).await?;
         if let Some(rights) = rights {
             audit::check_trail(&cluster, region, &rights["audit"])?;
             access::check_operator_view(&cluster, region, &rights["operated"][region])?;
@@ -174,6 +242,8 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     // Raising the feature level may migrate rows, so everything is checked again afterwards.
     for region in [EAST, WEST] {
         cluster.kmsctl(&["--context", region, "region", "raise-feature-level"])?;
+        let raised = status(&cluster, &NodeName::new(region, 1)).await?;
+        assert_eq!(raised.feature_level, raised.newest_feature_level, "{region}");
         check_contents(&cluster, store, region).await?;
     }
     if let Some(expected) = expected.get("level_13") {
@@ -181,6 +251,9 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     }
     if let Some(expected) = expected.get("level_12") {
         level_12::check(&cluster, store, expected).await?;
+    }
+    if let Some(expected) = expected.get("level_14") {
+        level_14::check(&cluster, store, expected).await?;
     }
     keys::check_other_account(&cluster, &expected["other"]).await?;
     keys::check_replication(&cluster, expected).await?;
@@ -205,6 +278,9 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
     }
     if store.expected.get("level_13").is_some() {
         level_13::check_contents(cluster, store, region).await?;
+    }
+    if store.expected.get("level_14").is_some() {
+        level_14::check_contents(cluster, store, region).await?;
     }
     Ok(())
 }
@@ -238,6 +314,17 @@ async fn backup_of_release_5ec3c94d_restores_completely() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn archived_log_of_release_5ec3c94d_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("5ec3c94d")?, Source::BackupStore).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn backup_of_release_cede5b97_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("cede5b97")?, Source::File).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn archived_log_of_release_cede5b97_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("cede5b97")?, Source::BackupStore).await
 }
 
 enum Source {

@@ -30,6 +30,12 @@ pub(super) fn time(value: &Value) -> Option<Timestamp> {
     value.as_str()?.parse().ok()
 }
 
+/// The key's ARN if a response to Decrypt has the text `kept`, and otherwise the exception.
+pub(super) fn decrypt_outcome(response: &Value) -> &Value {
+    let is_decrypted = response["Plaintext"] == STANDARD.encode("kept");
+    &response[if is_decrypted { "KeyId" } else { "__type" }]
+}
+
 /// Turns an array of objects into an object, keyed by one of their members.
 pub(super) fn keyed_by(member: &str, elements: &Value) -> Value {
     let elements = elements.as_array().into_iter().flatten();

@@ -22,10 +22,11 @@ use serde_json::{Value, json};
 
 pub(super) fn configure(cluster: &Cluster, node: &NodeName) -> anyhow::Result<()> {
     let folder = cluster.folder().join("backups").join(&node.region);
+    // No stored backup may expire, because the oldest ones have the deleted keys.
     append_config(
         cluster,
         node,
-        &format!("[backup]\nfolder = {folder:?}\ncreate_folder = false"),
+        &format!("[backup]\nfolder = {folder:?}\ncreate_folder = false\nkeep = 3650"),
     )?;
     append_config(
         cluster,

@@ -2,11 +2,11 @@
 //! further kinds of KMIP object, and the histories in a backup store.
 
 use super::access::credentials_of;
-use super::expected::{array, assert_contains, assert_same_entries, keyed_by, object, same, text};
+use super::expected::{
+    array, assert_contains, assert_same_entries, decrypt_outcome, keyed_by, object, same, text,
+};
 use super::{EAST, Store, WEST, admissions, audit, kmip};
 use anyhow::Context;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use kms_harness::aws_client::AwsClient;
 use kms_harness::calls::{SETTLED, kmsctl_json};
 use kms_harness::cluster::Cluster;
@@ -55,16 +55,21 @@ pub(super) async fn check(cluster: &Cluster, store: &Store, expected: &Value) ->
 
     check_converted_grant(cluster, store, expected).await?;
 
-    for (key, protection) in object(&expected["protections"])? {
-        let shown = kmsctl_json(cluster, EAST, &["keys", "describe", key])?;
-        same(key, protection, &shown["KeyMetadata"]["OutageProtection"])?;
-    }
+    check_protections(cluster, &expected["protections"])?;
 
     let listed = kmsctl_json(cluster, EAST, &["backup", "list"])?;
     let relations = array(&listed["Histories"])?
         .iter()
         .map(|history| (text(&history["Incarnation"]), history["Relation"].clone()));
     same("histories", &expected["histories"], &relations.collect())
+}
+
+pub(super) fn check_protections(cluster: &Cluster, expected: &Value) -> anyhow::Result<()> {
+    for (key, protection) in object(expected)? {
+        let shown = kmsctl_json(cluster, EAST, &["keys", "describe", key])?;
+        same(key, protection, &shown["KeyMetadata"]["OutageProtection"])?;
+    }
+    Ok(())
 }
 
 /// The release kept a protected key's grant in its owner. The partner serves the grantee after the upgrade.
@@ -85,16 +90,16 @@ async fn check_converted_grant(cluster: &Cluster, store: &Store, expected: &Valu
 }
 
 /// Repeats a Decrypt that is signed for one region, and sent to that region or to its stand-in.
-async fn check_call(cluster: &Cluster, store: &Store, call: &Value) -> anyhow::Result<()> {
+pub(super) async fn check_call(cluster: &Cluster, store: &Store, call: &Value) -> anyhow::Result<()> {
     let client = AwsClient::new(cluster, &text(&call["at"]), store.clock_offset_ms)?
         .signing_for(&text(&call["region"]));
     let caller = credentials_of(&client, &store.expected["rights"], &text(&call["who"])).await?;
 
     let request = json!({ "KeyId": call["key"], "CiphertextBlob": call["blob"] });
     let response = client.kms(&caller, "Decrypt", &request).await?;
-
-    let is_decrypted = response["Plaintext"] == STANDARD.encode("kept");
-    let outcome = &response[if is_decrypted { "KeyId" } else { "__type" }];
-    anyhow::ensure!(call["expected"] == *outcome, "{call}: {response}");
+    anyhow::ensure!(
+        call["expected"] == *decrypt_outcome(&response),
+        "{call}: {response}"
+    );
     Ok(())
 }
