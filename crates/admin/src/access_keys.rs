@@ -43,7 +43,7 @@ impl AdminCall {
                 principal: principal.clone(),
                 secret,
                 user,
-                creator: allowed.ruling().caller.as_creator(allowed.state()),
+                creator: Some(allowed.ruling().caller.as_creator()),
             };
             let decided = AuthorizedChange::new(allowed, Command::CreateAccessKey(Box::new(command)));
             Ok(decided.wrapped_under(wrapping_key))

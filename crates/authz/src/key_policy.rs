@@ -102,10 +102,8 @@ pub fn read_policy(text: &str, kind: Kind) -> Result<Document, KmsError> {
 pub const BYTE_ORDER_MARK_ADVICE: &str =
     "The policy starts with a byte-order mark. Save the file as UTF-8 without one.";
 
-/// Converts a submitted policy to its stored form, which refers to users and roles by unique id.
-///
-/// With `sessions_by_id`, the roles in session ARNs are converted too. Set it only if every region that may
-/// receive the policy has [`kms_domain::feature_level::SESSIONS_BY_ID_LEVEL`].
+/// Converts a submitted policy to its stored form, which refers to users and roles by unique id. That
+/// includes the roles in session ARNs.
 ///
 /// # Errors
 /// [`KmsError::MalformedPolicyDocument`] if a principal does not exist. The message starts like AWS's,
@@ -116,12 +114,8 @@ pub fn stored_policy(
     (account, kind): (AccountId, Kind),
     text: &str,
     document: &Document,
-    sessions_by_id: bool,
 ) -> Result<String, KmsError> {
-    let is_known = |name: &PrincipalName| match name {
-        PrincipalName::Arn(arn) if !sessions_by_id && SessionArn::of(arn).is_some() => true,
-        _ => principal_exists(state, name),
-    };
+    let is_known = |name: &PrincipalName| principal_exists(state, name);
     if !document.principals().all(is_known) {
         let summary = match kind {
             Kind::Trust => "Invalid principal in policy: it names a user or role that does not exist.",
@@ -135,10 +129,7 @@ pub fn stored_policy(
     }
 
     let stored = with_principals(text, |name| {
-        if sessions_by_id && let Some(session) = stored_session_arn(state, name) {
-            return Some(session);
-        }
-        find_principal(state, name).map(|row| row.id.to_string())
+        stored_session_arn(state, name).or_else(|| find_principal(state, name).map(|row| row.id.to_string()))
     });
     Ok(without_empty_principal_lists(stored))
 }

@@ -1,7 +1,6 @@
 //! The input to authorization: caller, action, resources and request context.
 
 use crate::{ConfiguredServices, Parameters, Session, WebIdentity};
-use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::identity::{Creator, IdentityId};
 use kms_domain::model::key::KeyName;
@@ -67,13 +66,8 @@ impl Caller {
         }
     }
 
-    /// Describes the caller as the creator of an access key. `None` if the region's feature level cannot
-    /// store that.
-    pub fn as_creator(&self, state: &State) -> Option<Creator> {
-        if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
-            return None;
-        }
-
+    /// Describes the caller as the creator of an access key.
+    pub fn as_creator(&self) -> Creator {
         let access_key = match self {
             Self::AccessKey { id, .. } => Some(*id),
             Self::Session(session) => session.inherited.origins.iter().find_map(|origin| match origin {
@@ -86,10 +80,10 @@ impl Caller {
             | Self::ProxyStore { .. }
             | Self::KmipClient { .. } => None,
         };
-        Some(Creator {
+        Creator {
             principal: self.principal().clone(),
             access_key,
-        })
+        }
     }
 
     /// Adds the caller's rows to the guard, including absent ones. A certificate is valid if its account has

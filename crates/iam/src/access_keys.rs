@@ -49,7 +49,7 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
             principal,
             secret,
             user: Some(user.id),
-            creator: found.allowed.ruling().caller.as_creator(found.allowed.state()),
+            creator: Some(found.allowed.ruling().caller.as_creator()),
         };
         let decided = AuthorizedChange::new(&found.allowed, Command::CreateAccessKey(Box::new(command)));
         Ok(decided.wrapped_under(wrapping_key))

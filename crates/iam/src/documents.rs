@@ -46,13 +46,7 @@ impl Iam {
             .into());
         }
         let owner = (self.account(), Kind::Trust);
-        let stored = stored_policy(
-            state,
-            owner,
-            text,
-            &document,
-            self.service.stores_sessions_by_id(),
-        )?;
+        let stored = stored_policy(state, owner, text, &document)?;
         Ok(stored.into())
     }
 }

@@ -38,8 +38,8 @@ pub fn with_principals(text: &str, mut rename: impl FnMut(&str) -> Option<String
     renamed
 }
 
-/// Removes empty lists, such as `"Service": []`, from the principals of a valid document. Older releases
-/// cannot parse them, so they must not be stored. A document without such lists is returned unchanged.
+/// Removes empty lists, such as `"Service": []`, from the principals of a valid document. They name nobody,
+/// and a stored policy does not keep them. A document without such lists is returned unchanged.
 pub fn without_empty_principal_lists(text: String) -> String {
     let mut document: Value = serde_json::from_str(&text).unwrap_or_default();
     let statements = match document.get_mut("Statement") {

@@ -1,12 +1,11 @@
 //! Checks one key of AdoptKeys, and builds its command.
 
-use super::{check_level, invalid};
+use super::invalid;
 use crate::call::AdminCall;
 use crate::identities::parse_field;
 use kms_authz::PolicyChecker;
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::State;
-use kms_domain::feature_level::{ADOPTION_LEVEL, MIGRATION_CHECKS_LEVEL};
 use kms_domain::model::command::{AdoptKey, CreateKey, NewMaterial};
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::key::KeyName;
@@ -188,9 +187,9 @@ impl Candidate<'_> {
     fn replicas(&self) -> Result<BTreeSet<RegionName>, OperationError> {
         let check = |text: &String| {
             let region = parse_field("replica_regions", text)?;
-            if self.call.replication.feature_level(&region) < Some(ADOPTION_LEVEL) {
+            if !self.call.replication.has_responded(&region) {
                 return Err(invalid(format!(
-                    "its replica region {region} must be paired and at feature level {ADOPTION_LEVEL}, or be removed from the plan"
+                    "its replica region {region} must be paired and have responded, or be removed from the plan"
                 )));
             }
             Ok(region)
@@ -218,14 +217,13 @@ impl Candidate<'_> {
             ));
         }
 
-        check_level(self.state, MIGRATION_CHECKS_LEVEL, "keeping the public key")?;
         Ok(Some(Sha256::digest(public_key).into()))
     }
 
     /// Returns the policy's stored form, and the findings that deny only some callers more than the previous KMS did.
     fn policy(&self, account: AccountId) -> Result<(String, Vec<Warning>), OperationError> {
         let text = Some(self.key.policy.as_str()).filter(|text| !(self.is_development && text.is_empty()));
-        let policy = SubmittedPolicy::read(text, self.call.service.stores_sessions_by_id())?;
+        let policy = SubmittedPolicy::read(text)?;
         let stored = stored_or_default(policy.as_ref(), self.state, account);
         if self.is_development {
             return Ok((stored?, Vec::new()));

@@ -95,8 +95,7 @@ impl Account {
     fn put_key_policy(&mut self, statements: &str) {
         let text = format!(r#"{{"Version":"2012-10-17","Statement":[{statements}]}}"#);
         let document = read_policy(&text, Kind::Key).expect("a policy");
-        let policy =
-            stored_policy(self.state(), key_owner(), &text, &document, true).expect("known principals");
+        let policy = stored_policy(self.state(), key_owner(), &text, &document).expect("known principals");
         let key = self.key;
         self.identities
             .run(Command::PutKeyPolicy(PutKeyPolicy { key, policy }));
@@ -294,8 +293,8 @@ fn key_policy_does_not_apply_to_recreated_user() {
     account.put(old.ended());
     assert!(display_principals(account.state(), &stored).contains(old.id.as_str()));
     let document = read_policy(&display_principals(account.state(), &stored), Kind::Key).expect("a policy");
-    let refused = stored_policy(account.state(), key_owner(), &stored, &document, true)
-        .expect_err("the user was deleted");
+    let refused =
+        stored_policy(account.state(), key_owner(), &stored, &document).expect_err("the user was deleted");
     assert_eq!(
         refused.to_string(),
         format!(
@@ -312,13 +311,7 @@ fn creator_names_the_access_key_that_started_a_session() {
     let mut session = session_of(&role, "job");
     session.inherited.add_origin(account.state(), &account.caller());
     let caller = Caller::Session(Arc::new(session));
-    assert_eq!(caller.as_creator(account.state()), None);
-
-    let level = kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
-    account
-        .identities
-        .run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
-    let creator = caller.as_creator(account.state()).expect("a creator");
+    let creator = caller.as_creator();
     assert_eq!(&creator.principal, caller.principal());
     assert_eq!(creator.access_key, Some(access_key_id()));
 }
@@ -387,12 +380,7 @@ fn session_principal_does_not_match_recreated_role() {
     account.put(old.ended());
     let text = format!(r#"{{"Statement":{statement}}}"#);
     let document = read_policy(&text, Kind::Key).expect("a policy");
-    stored_policy(account.state(), key_owner(), &text, &document, true).expect_err("there is no such role");
-    assert_eq!(
-        stored_policy(account.state(), key_owner(), &text, &document, false),
-        Ok(text),
-        "for older regions"
-    );
+    stored_policy(account.state(), key_owner(), &text, &document).expect_err("there is no such role");
     for (name, number) in [("deploy", 2), (old.id.as_str(), 3)] {
         let again = account.create_role(name, number);
         assert!(!account.session_may_encrypt(session_of(&again, "ci")), "{name}");

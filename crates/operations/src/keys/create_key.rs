@@ -39,7 +39,7 @@ pub(crate) async fn create_key(
     request: v1::CreateKeyRequest,
 ) -> Result<v1::CreateKeyResponse, OperationError> {
     let account = call.account();
-    let options = parse(&request, service.stores_sessions_by_id())?;
+    let options = parse(&request)?;
 
     let random = service.keyring.random_bytes::<16>();
     let key_id = if options.multi_region {
@@ -210,7 +210,7 @@ fn authorize_creation(
     authorizer.account()
 }
 
-fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOptions, OperationError> {
+fn parse(request: &v1::CreateKeyRequest) -> Result<KeyOptions, OperationError> {
     let spec = key_spec(request)?;
     let usage = match &request.key_usage {
         Some(text) => one_of("keyUsage", text, KeyUsage::ALL, KeyUsage::as_str)?,
@@ -240,7 +240,7 @@ fn parse(request: &v1::CreateKeyRequest, sessions_by_id: bool) -> Result<KeyOpti
         usage,
         origin,
         description,
-        policy: SubmittedPolicy::read(request.policy.as_deref(), sessions_by_id)?,
+        policy: SubmittedPolicy::read(request.policy.as_deref())?,
         tags: tags_from_list(&tags(request.tags.clone())?)?,
         multi_region: request.multi_region.unwrap_or(false),
     })

@@ -2,7 +2,6 @@
 
 use kms_authz::key_policy::display_policy;
 use kms_authz::{Context, Resource};
-use kms_domain::feature_level::{ADOPTION_LEVEL, IAM_LEVEL};
 use kms_domain::limits::DESCRIPTION_CHARS_MAX;
 use kms_domain::model::command::ReplicateKey;
 use kms_domain::model::key::KeyName;
@@ -32,8 +31,7 @@ pub(crate) async fn replicate_key(
     let region = region_name("replicaRegion", &request.replica_region)?;
     let description = request.description.clone().unwrap_or_default();
     text_within("description", &description, 0, DESCRIPTION_CHARS_MAX)?;
-    let policy = SubmittedPolicy::read(request.policy.as_deref(), service.stores_sessions_by_id())?;
-    check_region_enforces_policies(service, &region, policy.as_ref(), call)?;
+    let policy = SubmittedPolicy::read(request.policy.as_deref())?;
     let stored_text =
         |key: &AuthorizedKey| stored_or_default(policy.as_ref(), key.state(), key.name().account);
     let tags = tags_from_list(&tags(request.tags.clone())?)?;
@@ -41,7 +39,6 @@ pub(crate) async fn replicate_key(
     let incarnation = Incarnation(service.keyring.random_bytes::<16>());
     let created = service.clock.now();
     let replicate = |key: &AuthorizedKey| -> Result<Command, KmsError> {
-        check_region_accepts_adoption(service, &region, key)?;
         Ok(Command::ReplicateKey(Box::new(ReplicateKey {
             key: key.name(),
             region: region.clone(),
@@ -150,39 +147,6 @@ async fn await_replica(
         return Err(KmsError::UnsupportedOperation(text).into());
     }
     Ok(state)
-}
-
-/// Rejects a custom policy unless the replica region enforces key policies. An older version would allow
-/// callers that the policy denies.
-fn check_region_enforces_policies(
-    service: &Service,
-    region: &RegionName,
-    policy: Option<&SubmittedPolicy>,
-    call: &Call,
-) -> Result<(), KmsError> {
-    let is_old = service.replication.feature_level(region) < Some(IAM_LEVEL);
-    match policy.filter(|policy| is_old && !policy.is_default(call.account())) {
-        None => Ok(()),
-        Some(_) => Err(KmsError::UnsupportedOperation(format!(
-            "{region} does not enforce key policies yet, or has not responded. A replica with a policy needs \
-             feature level {IAM_LEVEL} in that region. Upgrade it, or replicate the key without a policy."
-        ))),
-    }
-}
-
-/// Rejects the replica of an adopted key that an older region would never receive.
-fn check_region_accepts_adoption(
-    service: &Service,
-    region: &RegionName,
-    key: &AuthorizedKey,
-) -> Result<(), KmsError> {
-    let level = service.replication.feature_level(region);
-    if key.state().adoption(&key.name()).is_some() && level.is_some_and(|level| level < ADOPTION_LEVEL) {
-        return Err(KmsError::UnsupportedOperation(format!(
-            "The replica of an adopted key needs feature level {ADOPTION_LEVEL} in {region}. Upgrade that region."
-        )));
-    }
-    Ok(())
 }
 
 /// The reason that the replica region gave when it last rejected this key's record.

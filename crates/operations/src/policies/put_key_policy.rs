@@ -16,7 +16,7 @@ pub(crate) async fn put_key_policy(
     request: v1::PutKeyPolicyRequest,
 ) -> Result<v1::PutKeyPolicyResponse, OperationError> {
     policy_name(request.policy_name.as_deref())?;
-    let given = SubmittedPolicy::read(Some(&request.policy), service.stores_sessions_by_id())?;
+    let given = SubmittedPolicy::read(Some(&request.policy))?;
     let given = given.ok_or_else(|| KmsError::Internal("the policy is missing after parsing".into()))?;
 
     // At a stand-in, the policy names the key by its ARN in the addressed region.

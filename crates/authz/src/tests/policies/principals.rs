@@ -15,17 +15,11 @@ fn allowing(principal: &str) -> String {
 }
 
 impl Account {
-    fn store(&self, principal: &str, kind: Kind, sessions_by_id: bool) -> Result<String, String> {
+    fn store(&self, principal: &str, kind: Kind) -> Result<String, String> {
         let text = allowing(principal);
         let document = read_policy(&text, kind).expect("a policy");
-        stored_policy(
-            self.state(),
-            (key_owner().0, kind),
-            &text,
-            &document,
-            sessions_by_id,
-        )
-        .map_err(|error| error.to_string())
+        stored_policy(self.state(), (key_owner().0, kind), &text, &document)
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -35,14 +29,12 @@ fn unknown_principal_is_named_only_in_the_callers_account() {
     let own = "arn:aws:iam::111122223333:user/nobody";
     let foreign = "arn:aws:iam::444455556666:user/nobody";
     let of_trust = "Invalid principal in policy: it names a user or role that does not exist.";
-    for sessions_by_id in [false, true] {
-        for (principal, kind, expected) in [
-            (own, Kind::Key, format!("{INVALID} {own} does not exist.")),
-            (own, Kind::Trust, format!("{of_trust} {own} does not exist.")),
-            (foreign, Kind::Key, INVALID.to_owned()),
-        ] {
-            assert_eq!(account.store(principal, kind, sessions_by_id), Err(expected));
-        }
+    for (principal, kind, expected) in [
+        (own, Kind::Key, format!("{INVALID} {own} does not exist.")),
+        (own, Kind::Trust, format!("{of_trust} {own} does not exist.")),
+        (foreign, Kind::Key, INVALID.to_owned()),
+    ] {
+        assert_eq!(account.store(principal, kind), Err(expected));
     }
 }
 
@@ -54,7 +46,7 @@ fn deleted_id_is_not_explained_to_another_account() {
     let text = allowing(role.id.as_str());
     let document = read_policy(&text, Kind::Key).expect("a policy");
     let other = ("444455556666".parse().expect("account"), Kind::Key);
-    let refused = stored_policy(account.state(), other, &text, &document, true).expect_err("deleted");
+    let refused = stored_policy(account.state(), other, &text, &document).expect_err("deleted");
     assert_eq!(refused.to_string(), INVALID);
 }
 
@@ -65,13 +57,13 @@ fn session_principal_is_stored_by_the_id_of_its_role() {
     let by_name = role.session_arn("one");
     let by_id = by_name.replace("job", role.id.as_str());
     for principal in [&by_name, &by_id] {
-        assert_eq!(account.store(principal, Kind::Key, true), Ok(allowing(&by_id)));
+        assert_eq!(account.store(principal, Kind::Key), Ok(allowing(&by_id)));
     }
     for unknown in [
         by_name.replace("job", "JOB"),
         by_id.replace("111122223333", "444455556666"),
     ] {
-        assert!(account.store(&unknown, Kind::Key, true).is_err(), "{unknown}");
+        assert!(account.store(&unknown, Kind::Key).is_err(), "{unknown}");
     }
 }
 
