@@ -6,7 +6,6 @@ mod read_through;
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use candidate::{Candidate, Verdict};
 use kms_authz::{Authorized, Context, PolicyChecker};
-use kms_domain::feature_level::ADOPTION_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::AdoptKey;
 use kms_domain::model::key::KeyName;
@@ -24,15 +23,6 @@ use tokio::time::Instant;
 
 fn invalid(text: impl Into<String>) -> OperationError {
     KmsError::Validation(text.into()).into()
-}
-
-fn check_level(state: &State, level: u32, feature: &str) -> Result<(), KmsError> {
-    if state.has_level(level) {
-        return Ok(());
-    }
-    Err(KmsError::UnsupportedOperation(format!(
-        "{feature} needs feature level {level}: upgrade all nodes, and run `kmsctl region raise-feature-level`"
-    )))
 }
 
 /// Returns the digest of all the requests that one approval covers, after checking that this is one of them.
@@ -143,7 +133,6 @@ impl AdminCall {
                 "keys: must have 1 to {KEYS_PER_SETTLEMENT_MAX} entries"
             )));
         }
-        check_level(state, ADOPTION_LEVEL, "adopting keys")?;
         state.check_not_witness(&self.config.region)?;
         Ok(state.check_fence()?)
     }

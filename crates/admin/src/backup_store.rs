@@ -2,7 +2,6 @@
 
 use crate::call::AdminCall;
 use crate::convert::time;
-use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, KmsError};
 use kms_keyring::seal::manager::conflict;
@@ -80,11 +79,6 @@ impl AdminCall {
         }
 
         backups.claim(&adoption).await.map_err(store_error)?;
-        // Below that level, a store belongs to the region that wrote its last backup.
-        if !view.state.has_level(STORE_IDENTITY_LEVEL) {
-            backups.write().await.map_err(store_error)?;
-            return Ok(response);
-        }
         let command = Command::AdoptBackupStore(adoption.command);
         self.step(|allowed| Ok(AuthorizedChange::new(allowed, command.clone())))
             .await?;

@@ -5,7 +5,6 @@ use crate::call::AdminCall;
 use crate::convert::time;
 use kms_authz::Authorized;
 use kms_authz::key_policy::find_principal;
-use kms_domain::feature_level::SHARED_REVOCATIONS_LEVEL;
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::{Command, KmsError, State};
@@ -33,13 +32,12 @@ impl AdminCall {
 
         let operator = self.operator();
         let since = self.clock.now();
-        let is_shared = |state: &State| request.all_regions && state.has_level(SHARED_REVOCATIONS_LEVEL);
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
             let of = resolve_identity(state, &request.who)?;
             let block = Block {
                 of,
-                all_regions: is_shared(state) || state.block(&of).is_some_and(|block| block.all_regions),
+                all_regions: request.all_regions || state.block(&of).is_some_and(|block| block.all_regions),
                 reason: reason.to_owned(),
                 operator: operator.to_owned(),
                 since,
@@ -50,9 +48,7 @@ impl AdminCall {
             ))
         };
 
-        let changed = self.change(&request, decide).await?;
-        let is_shared = is_shared(changed.state());
-        drop(changed);
+        self.change(&request, decide).await?;
         tracing::warn!(
             operator,
             who = request.who,
@@ -64,7 +60,7 @@ impl AdminCall {
         Ok(v1::BlockIdentityResponse {
             peers_without_copy: missing.iter().map(ToString::to_string).collect(),
             partners: self.config.stand_in_partners().map(ToString::to_string).collect(),
-            is_shared,
+            is_shared: request.all_regions,
         })
     }
 
@@ -76,7 +72,7 @@ impl AdminCall {
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
             let of = resolve_identity(state, &request.who)?;
-            if request.lift_partners && state.has_level(SHARED_REVOCATIONS_LEVEL) {
+            if request.lift_partners {
                 return Ok(AuthorizedChange::new(allowed, Command::LiftBlocks(of)));
             }
             if state.block(&of).is_none()
@@ -91,7 +87,7 @@ impl AdminCall {
                 }
                 return Err(KmsError::NotFound(format!(
                     "{of} is not blocked in this region, but in its stand-in partner {partner}: remove the block there, or \
-                     pass --lift-partners, which needs feature level {SHARED_REVOCATIONS_LEVEL}"
+                     pass --lift-partners"
                 )).into());
             }
             Ok(AuthorizedChange::new(allowed, Command::UnblockIdentity(of)))

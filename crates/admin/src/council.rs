@@ -6,7 +6,6 @@ use crate::call::AdminCall;
 use crate::convert::time;
 use crate::recovery::break_glass::BreakGlass;
 use kms_domain::council::dismissed_incarnation_message;
-use kms_domain::feature_level::COUNCIL_LEVEL;
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
@@ -179,13 +178,6 @@ impl AdminCall {
         members: impl Fn(&State) -> Result<Option<Vec<CouncilMember>>, CouncilError>,
     ) -> Result<(), OperationError> {
         let build_motion = |state: &State| {
-            let level = state.region().map_or(0, |region| region.feature_level);
-            if level < COUNCIL_LEVEL {
-                return refuse(format!(
-                    "the council needs feature level {COUNCIL_LEVEL}, but the region is at level {level}: \
-                     run `kmsctl region raise-feature-level`"
-                ));
-            }
             let members = members(state)?;
             Ok(members.map(|mut members| {
                 members.sort_by(|a, b| a.region.cmp(&b.region));

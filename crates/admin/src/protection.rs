@@ -2,7 +2,6 @@
 
 use crate::call::AdminCall;
 use crate::identities::parse_field;
-use kms_domain::feature_level::PROTECTION_LEVEL;
 use kms_domain::model::protection::ProtectedAccount;
 use kms_domain::state::Gap;
 use kms_domain::vocabulary::RegionName;
@@ -54,18 +53,17 @@ impl AdminCall {
         let mut members = state.peers().map(|peer| &peer.name).filter(|peer| {
             state.is_member(peer) || self.config.stand_in_partners().any(|partner| partner == *peer)
         });
-        let older = members.find(|member| self.replication.feature_level(member) < Some(PROTECTION_LEVEL));
+        let silent = members.find(|member| !self.replication.has_responded(member));
         let reason = if partners.is_empty() {
             format!(
                 "{} has no [stand_in] section, or its partners are retired",
                 self.config.region
             )
-        } else if let Some(member) =
-            older.or((!state.has_level(PROTECTION_LEVEL)).then_some(&self.config.region))
-        {
-            // The next heartbeat may report it.
+        } else if let Some(member) = silent {
+            // Only a response shows whether a partner is set up, and no key is converted while a member is silent.
+            // The next heartbeat may bring one.
             return Err(KmsError::DependencyTimeout(format!(
-                "cannot protect the account until {member} reports feature level {PROTECTION_LEVEL}"
+                "cannot protect the account until {member} has responded: see `kmsctl status`"
             )));
         } else if let Some((partner, _)) = partners.iter().find(|(_, is_set_up)| !**is_set_up) {
             format!(

@@ -9,7 +9,6 @@ use crate::recovery::retirement::explain_unpairing;
 use crate::region_identity::{SealingKeyParts, sealing_key, suite, without_scheme};
 use kms_crypto::region::{RegionIdentity, RegionIncarnation, RegionVerifyingKey, SignedHpkeKey};
 use kms_domain::Command;
-use kms_domain::feature_level::MANAGEMENT_LEVEL;
 use kms_domain::model::command::RecordPredecessor;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
@@ -55,7 +54,7 @@ impl AdminCall {
         // Updating a pinned identity must not undo an operator's decision to lift the fence.
         let view = self.view().await?;
         let state = &view.state;
-        if !state.is_new_site() || state.peer(&peer.name).is_some() || !state.has_level(MANAGEMENT_LEVEL) {
+        if !state.is_new_site() || state.peer(&peer.name).is_some() {
             return Ok(());
         }
 

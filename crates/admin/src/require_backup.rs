@@ -1,7 +1,6 @@
 //! RequireBackup: sets whether new key material waits for the backup store.
 
 use crate::call::AdminCall;
-use kms_domain::feature_level::CONTINUOUS_BACKUP_LEVEL;
 use kms_domain::model::command::RequireBackup;
 use kms_domain::{Command, KmsError};
 use kms_platform::errors::OperationError;
@@ -34,23 +33,21 @@ impl AdminCall {
             // Material from just before the change does not wait, so the guarantee begins once it is covered.
             self.await_coverage("new keys now wait for it").await?;
         }
-        Ok(self.continuous_backup(&*self.view().await?).unwrap_or_default())
+        Ok(self.continuous_backup(&*self.view().await?))
     }
 
-    /// Reports on the archived log, from the feature level that has one.
-    pub(crate) fn continuous_backup(&self, view: &View) -> Option<v1::ContinuousBackup> {
+    /// Reports on the archived log.
+    pub(crate) fn continuous_backup(&self, view: &View) -> v1::ContinuousBackup {
         let lag = match &self.backups {
             Some(backups) if self.raft.is_leader() => backups.lag(view, self.clock.now().0),
             _ => None,
         };
-        view.state
-            .has_level(CONTINUOUS_BACKUP_LEVEL)
-            .then(|| v1::ContinuousBackup {
-                required: view.state.is_backup_required(),
-                covered_index: view.state.covered_index(),
-                lag_ms: lag.and_then(|lag| lag.as_millis().try_into().ok()),
-                waiting_materials: view.state.waiting_material_count() as u64,
-            })
+        v1::ContinuousBackup {
+            required: view.state.is_backup_required(),
+            covered_index: view.state.covered_index(),
+            lag_ms: lag.and_then(|lag| lag.as_millis().try_into().ok()),
+            waiting_materials: view.state.waiting_material_count() as u64,
+        }
     }
 
     async fn set_required(&self, required: bool) -> Result<(), OperationError> {

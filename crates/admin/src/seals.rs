@@ -4,7 +4,6 @@
 use crate::call::AdminCall;
 use futures_util::future::join_all;
 use kms_crypto::wrap::RootKey;
-use kms_domain::KmsError;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::KeyArn;
 use kms_keyring::seal::manager::{conflict, refusal, secret};
@@ -16,10 +15,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
-
-/// The feature level from which seals can be changed. Older versions read only a root key file, so until then
-/// a node could be downgraded to one that cannot start.
-const SEALS_LEVEL: u32 = 11;
 
 /// How long the removal of a seal waits for a backup, and how often it looks for one.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -371,14 +366,6 @@ impl AdminCall {
 
     /// Checks that the region allows changes to seals, and rereads their configuration.
     async fn prepare_seal_change(&self) -> Result<(), OperationError> {
-        let level = self.raft.view().state.region().map(|region| region.feature_level);
-        if let Some(level) = level.filter(|level| *level < SEALS_LEVEL) {
-            return Err(KmsError::UnsupportedOperation(format!(
-                "changing seals needs feature level {SEALS_LEVEL}, but the region has level {level}: upgrade \
-                 every node, and then run `kmsctl region raise-feature-level`"
-            ))
-            .into());
-        }
         if self.raft.view().state.root_key_rotation().is_some() {
             return Err(conflict(
                 "a root key rotation is in progress: finish it, or run `kmsctl seal rotate --cancel`",

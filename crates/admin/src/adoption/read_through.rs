@@ -1,10 +1,9 @@
 //! ListAdoptedKeys and PauseReadingThrough.
 
-use super::{check_level, invalid};
+use super::invalid;
 use crate::call::AdminCall;
 use crate::convert::time;
 use crate::identities::{Page, parse_field};
-use kms_domain::feature_level::MIGRATION_CHECKS_LEVEL;
 use kms_domain::model::adoption::{Adoption, PauseReadingThrough, ReadThrough, Reader};
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{KeyArn, KeySpec};
@@ -30,7 +29,7 @@ impl AdminCall {
                 truncated: page.next_marker.is_some(),
                 next_marker: page.next_marker,
                 accounts: state.read_throughs().map(describe_account).collect(),
-                records_failed_attempts: state.has_level(MIGRATION_CHECKS_LEVEL),
+                records_failed_attempts: true,
             })
         };
         self.scan(list).await
@@ -94,7 +93,6 @@ impl AdminCall {
         };
 
         let view = self.view().await?;
-        check_level(&view.state, MIGRATION_CHECKS_LEVEL, "pausing reading through")?;
         self.check_pause_target(&view.state, &command)?;
 
         self.command(&request, Command::PauseReadingThrough(command))

@@ -4,7 +4,6 @@ use super::active_account;
 use crate::call::AdminCall;
 use crate::identities::{Page, parse_field};
 use kms_authz::Authorized;
-use kms_domain::feature_level::KMIP_DEVICES_LEVEL;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::kmip::KmipDevice;
 use kms_domain::model::setting::Setting;
@@ -72,16 +71,6 @@ impl AdminCall {
         };
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
-            // An older region could receive no later change of the user, not even a revocation.
-            if let Some(older) = state.sites().find(|peer| {
-                !state.is_lost(&peer.name) && !self.replication.has_kmip_quorum_level(state, &peer.name)
-            }) {
-                return Err(KmsError::UnsupportedOperation(format!(
-                    "devices need feature level {KMIP_DEVICES_LEVEL} here and in {}",
-                    older.name
-                ))
-                .into());
-            }
             let mut user = self.kmip_user(
                 state,
                 active_account(state, request.account_id.as_deref())?,

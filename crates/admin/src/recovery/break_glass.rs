@@ -6,7 +6,6 @@ use crate::access::approval::{APPROVAL_MS, is_same_person, signer};
 use crate::call::AdminCall;
 use crate::council::refuse;
 use kms_domain::State;
-use kms_domain::feature_level::BREAK_GLASS_LEVEL;
 use kms_domain::model::council::Motion;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_replication::CouncilError;
@@ -67,13 +66,6 @@ impl AdminCall {
         let Some(given) = given else {
             return Ok(BreakGlass::NotRequested);
         };
-        let level = state.region().map_or(0, |region| region.feature_level);
-        if level < BREAK_GLASS_LEVEL {
-            return refuse(format!(
-                "--break-glass needs feature level {BREAK_GLASS_LEVEL}, but the region is at level {level}: run \
-                 `kmsctl region raise-feature-level`"
-            ));
-        }
 
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let subject = format!("{newest}/{subject}");

@@ -5,7 +5,6 @@ use crate::call::AdminCall;
 use crate::council::region_name;
 use crate::identities::parse_field;
 use futures_util::{StreamExt, stream};
-use kms_domain::feature_level::MANAGEMENT_LEVEL;
 use kms_domain::model::command::UpdatePrimaryRegion;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::RecordId;
@@ -187,7 +186,6 @@ impl AdminCall {
         let begun = self.step(|allowed| {
             let state = allowed.state();
             let (key, arn) = state.existing_key(&name)?;
-            self.check_restarts_deletion(state, key, target)?;
             let (from, to) = state.next_epoch(key, &arn, target)?;
             let command = UpdatePrimaryRegion {
                 key: name,
@@ -200,18 +198,6 @@ impl AdminCall {
             ))
         });
         begun.await.map(drop)
-    }
-
-    /// Refuses to move a protected key that is pending deletion to an owner that would not wait for the full period.
-    fn check_restarts_deletion(&self, state: &State, key: &Key, target: &RegionName) -> Result<(), KmsError> {
-        let is_older = state.has_level(MANAGEMENT_LEVEL)
-            && self.replication.feature_level(target) < Some(MANAGEMENT_LEVEL);
-        if is_older && key.owner().is_some() && key.deletion.is_some() {
-            return Err(KmsError::UnsupportedOperation(format!(
-                "the key is pending deletion, so it moves only when {target} reports feature level {MANAGEMENT_LEVEL}"
-            )));
-        }
-        Ok(())
     }
 }
 

@@ -9,7 +9,6 @@ use crate::call::AdminCall;
 use crate::council::{VOTING_TIMEOUT, council_error, member, own_name, refuse, region_name};
 use kms_domain::State;
 use kms_domain::council::validate_motion;
-use kms_domain::feature_level::REFORM_COUNCIL_LEVEL;
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::vocabulary::RegionName;
 use kms_platform::errors::OperationError;
@@ -102,8 +101,8 @@ impl AdminCall {
         let own = own_name(state)?;
         if !state.may_reform_council() {
             return refuse(format!(
-                "cannot re-form the council: {own} was not restored, is already a member in its current \
-                 incarnation, or is below feature level {REFORM_COUNCIL_LEVEL}"
+                "cannot re-form the council: {own} was not restored, or is already a member in its current \
+                 incarnation"
             ));
         }
 

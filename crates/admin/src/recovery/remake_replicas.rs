@@ -3,7 +3,6 @@
 use crate::bulk_change::KeySelection;
 use crate::call::AdminCall;
 use crate::council::region_name;
-use kms_domain::feature_level::{IAM_LEVEL, REMAKE_LEVEL};
 use kms_domain::model::command::RemakeReplicas;
 use kms_domain::model::key::Key;
 use kms_domain::vocabulary::Incarnation;
@@ -24,28 +23,15 @@ impl AdminCall {
             return Err(KmsError::RegionNotPaired(region).into());
         }
 
-        // Below this level, a region does not support replicas that start out disabled.
-        let level = self.replication.feature_level(&region);
-        if level.is_none_or(|level| level < REMAKE_LEVEL) {
-            return Err(KmsError::Validation(match level {
-                None => format!("{region} has not responded yet: try again in a few seconds"),
-                Some(level) => {
-                    format!("{region} needs feature level {REMAKE_LEVEL}, but is at level {level}")
-                }
-            })
-            .into());
+        // Being paired does not show that the rebuilt region runs and can receive the replicas.
+        if !self.replication.has_responded(&region) {
+            let text =
+                format!("{region} has not responded yet: try again in a few seconds, or see `kmsctl status`");
+            return Err(KmsError::Validation(text).into());
         }
 
         let keys = KeySelection::of(state, None, || state.lost_copies_in(&region).collect())?;
-        let check = |key: &Key| {
-            if key.policy.is_empty() || level >= Some(IAM_LEVEL) {
-                state.check_remake(key, &region)
-            } else {
-                Err(KmsError::Validation(format!(
-                    "{region} does not enforce the key's policy: it needs feature level {IAM_LEVEL}"
-                )))
-            }
-        };
+        let check = |key: &Key| state.check_remake(key, &region);
         let command = |keys| {
             Command::RemakeReplicas(RemakeReplicas {
                 region: region.clone(),

@@ -2,7 +2,6 @@
 
 use crate::call::AdminCall;
 use crate::council::{VOTING_TIMEOUT, council_error, region_name};
-use kms_domain::feature_level::RETIREMENT_LEVEL;
 use kms_domain::vocabulary::{KeyArn, RegionName};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::{OperationError, invalid};
@@ -131,23 +130,9 @@ impl AdminCall {
         }
         if state.is_lost(region) {
             // A region that responds can return before the vote has finished.
-            let may_return = state.has_level(RETIREMENT_LEVEL) && self.is_reachable(region);
-            return Ok(may_return || state.is_retiring(region));
+            return Ok(self.is_reachable(region) || state.is_retiring(region));
         }
-
-        let mut taken = state.keys_taken_from(region);
-        if state.has_level(RETIREMENT_LEVEL) {
-            return Ok(taken.next().is_some());
-        }
-
-        // Operators can remove the replicas of other keys.
-        if taken.any(|key| key.owner().is_some()) {
-            return Err(invalid(format!(
-                "{region} has returned, so it would keep its protected keys and could not be unpaired: run \
-                 `kmsctl region raise-feature-level`, or stop its nodes and fail over again"
-            )));
-        }
-        Ok(false)
+        Ok(state.keys_taken_from(region).next().is_some())
     }
 
     /// Retires a site that may be running, and fails unless its dismissal then loses nothing.

@@ -96,7 +96,7 @@ impl AdminCall {
             backup_interval_s: backup.map(|backup| u64::from(backup.every_h) * 3_600),
             backup_age_s: backup_age.map(|age| age.as_secs()),
             backup_missing: backup_age_s.is_some_and(f64::is_infinite),
-            continuous_backup: self.continuous_backup(view),
+            continuous_backup: Some(self.continuous_backup(view)),
             backup_checks: self.backups.as_ref().map(|backups| backups.checks()),
             certificates: expiries(&self.tls),
             personal_certificates: personal_expiries(&self.tls),

@@ -7,7 +7,6 @@ use crate::blocks::display_name;
 use kms_authz::has_copy_in;
 use kms_authz::key_policy::display_session_arn;
 use kms_domain::KeyState;
-use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
 use kms_domain::model::grant::{Grant, GrantPrincipal};
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
@@ -351,10 +350,9 @@ impl Outage<'_> {
         cause.summary = format!("Grant {} on {id} exists only in {}.", grant.id, self.own);
 
         if !id.is_multi_region() {
-            cause.advice = format!(
-                "Wait until the regions have exchanged their changes. Grants are copied only for protected keys, \
-                 and need feature level {SHARED_GRANTS_LEVEL} in both regions."
-            );
+            cause.advice =
+                "Wait until the regions have exchanged their changes. Grants are copied only for protected keys."
+                    .to_owned();
             cause.manual = true;
             return cause;
         }
