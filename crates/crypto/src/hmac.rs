@@ -50,11 +50,6 @@ impl HmacMaterial {
         })
     }
 
-    /// Returns whether the key is longer than its digest, which is possible only for imported keys.
-    pub fn is_long(&self) -> bool {
-        key_bytes(self.spec).is_ok_and(|length| self.bytes.len() > length)
-    }
-
     pub(crate) const fn spec(&self) -> KeySpec {
         self.spec
     }

@@ -41,7 +41,6 @@ fn import_accepts_keys_from_digest_length_to_1024_bits() {
             }
             let imported = imported.expect("imports");
             assert_eq!(imported.bytes(), bytes);
-            assert_eq!(imported.is_long(), length > shortest);
             let stored = HmacMaterial::from_stored(spec, &bytes).expect("reads");
             let code = stored.generate_mac(algorithm, b"a message");
             assert_eq!(imported.verify_mac(algorithm, b"a message", &code), Ok(()));

@@ -3,7 +3,6 @@
 use super::format::token_of;
 use kms_authz::Parameter;
 use kms_authz::key_policy::{find_principal, stored_session_arn};
-use kms_domain::feature_level::{ENCAPSULATION_GRANTS_LEVEL, SESSION_GRANTS_LEVEL};
 use kms_domain::limits::{GRANT_CONSTRAINT_PAIRS_MAX, GRANT_NAME_CHARS_MAX};
 use kms_domain::model::grant::{Grant, GrantConstraint, GrantPrincipal};
 use kms_domain::vocabulary::{GrantId, GrantOperation, KeySpec, KeyUsage};
@@ -17,8 +16,8 @@ use kms_service::validation::{
 use kms_service::{Call, Service};
 use std::collections::BTreeSet;
 
-/// The maximum total size of a constraint's keys and values. This exceeds any encryption context, and keeps
-/// the grant below the 90 KiB that the image of release 0.5.0 accepts.
+/// The maximum total size of a constraint's keys and values. This exceeds any encryption context, and bounds
+/// the size of the grant's row.
 const CONSTRAINT_BYTES_MAX: usize = 65_536;
 
 /// Creates a grant, which takes effect before the response is sent. If an identical grant with the same
@@ -77,7 +76,6 @@ pub(crate) async fn create_grant(
             |key| {
                 key.check_state()?;
                 check_operations(&operations, key.row().spec, key.row().usage)?;
-                check_level(key.state(), &operations)?;
                 stop_if_dry_run(request.dry_run)?;
                 let grant = grant_on(key.state(), key.name())?;
                 Ok(key.to_change(Command::CreateGrant(Box::new(grant))))
@@ -175,13 +173,6 @@ fn principal(state: &State, arn: &str) -> Result<GrantPrincipal, OperationError>
         }
 
         let arn = stored_session_arn(state, arn).ok_or_else(unknown)?;
-        if !state.has_level(SESSION_GRANTS_LEVEL) {
-            let text = format!(
-                "Grants for sessions need feature level {SESSION_GRANTS_LEVEL}. Finish upgrading the region, or \
-                 name the role instead."
-            );
-            return Err(KmsError::UnsupportedOperation(text).into());
-        }
         // With the role's id in `id`, the grant would apply to all of the role's sessions.
         return Ok(GrantPrincipal { arn, id: None });
     }
@@ -225,36 +216,5 @@ fn check_operations(
         Some(operation) => Err(KmsError::Validation(format!(
             "The operation {operation} is not supported by keys of spec {spec} and usage {usage}."
         ))),
-    }
-}
-
-/// Checks that every node of the region knows the operations of the grant.
-fn check_level(state: &State, operations: &BTreeSet<GrantOperation>) -> Result<(), KmsError> {
-    let is_new = |operation| {
-        matches!(
-            operation,
-            GrantOperation::Encapsulate | GrantOperation::Decapsulate
-        )
-    };
-    if operations.iter().copied().any(is_new) && !state.has_level(ENCAPSULATION_GRANTS_LEVEL) {
-        return Err(KmsError::UnsupportedOperation(format!(
-            "Grants for Encapsulate and Decapsulate need feature level {ENCAPSULATION_GRANTS_LEVEL}. Finish \
-             upgrading the region, or use the key policy instead."
-        )));
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn encapsulation_cannot_be_granted_while_older_nodes_may_run() {
-        let state = kms_keyring::testing::bootstrapped_state();
-        assert!(check_level(&state, &[GrantOperation::GetPublicKey].into()).is_ok());
-        for operation in [GrantOperation::Encapsulate, GrantOperation::Decapsulate] {
-            assert!(check_level(&state, &[operation].into()).is_err(), "{operation}");
-        }
     }
 }

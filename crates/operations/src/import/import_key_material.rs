@@ -2,7 +2,6 @@
 
 use kms_crypto::import::ImportKeyPair;
 use kms_crypto::{KeyMaterial, MaterialName};
-use kms_domain::feature_level::LONG_HMAC_LEVEL;
 use kms_domain::limits::{CIPHERTEXT_BYTES_MAX, IMPORTED_MATERIAL_VALIDITY_DAYS_MAX};
 use kms_domain::model::command::{ImportKeyMaterial, NewMaterial};
 use kms_domain::model::key::Key;
@@ -167,14 +166,6 @@ fn decide_import(
 ) -> Result<AuthorizedChange, OperationError> {
     let state = key.state();
     let row = key.row();
-    let is_long = matches!(material, KeyMaterial::Hmac(hmac) if hmac.is_long());
-    if is_long && !state.has_level(LONG_HMAC_LEVEL) {
-        return Err(KmsError::UnsupportedOperation(format!(
-            "HMAC key material that is longer than its digest needs feature level {LONG_HMAC_LEVEL}. \
-             Upgrade all nodes of the region, then run `kmsctl region raise-feature-level`."
-        ))
-        .into());
-    }
 
     check_previous_public_key(key, material)?;
     let matched = find_matching_material(service, state, row, material, options.material_id)?;

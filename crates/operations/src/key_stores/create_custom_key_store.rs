@@ -5,7 +5,6 @@ use super::parameters::{
     reject_members, required,
 };
 use super::{check_acceptable, take_secrets};
-use kms_domain::feature_level::KEY_STORES_LEVEL;
 use kms_domain::model::key_store::{Backend, CreateKeyStore, HsmBackend, ProxyBackend};
 use kms_domain::vocabulary::{KeyStoreId, KeyStoreType};
 use kms_domain::{Command, KmsError, Reply, State};
@@ -56,7 +55,6 @@ pub(crate) async fn create_custom_key_store(
                 return Ok(false);
             }
 
-            check_level(state)?;
             // This comes first, so that an account learns nothing about a cluster that it may not use.
             if let Backend::Hsm(hsm) = &backend {
                 service
@@ -89,17 +87,6 @@ pub(crate) async fn create_custom_key_store(
             custom_key_store_id: id.to_string(),
         }),
         _ => Err(KmsError::Internal("unexpected reply to CreateCustomKeyStore".into()).into()),
-    }
-}
-
-fn check_level(state: &State) -> Result<(), KmsError> {
-    if state.has_level(KEY_STORES_LEVEL) {
-        Ok(())
-    } else {
-        Err(KmsError::UnsupportedOperation(format!(
-            "Custom key stores need feature level {KEY_STORES_LEVEL}. An operator must upgrade every node of \
-             this region, and then run `kmsctl region raise-feature-level`."
-        )))
     }
 }
 
