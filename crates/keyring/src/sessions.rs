@@ -24,8 +24,8 @@ use zeroize::Zeroizing;
 
 const PURPOSE: &str = "session-key";
 const PLACE_LABEL: &str = "concord.kms/session-key-place/v1";
-/// The token version of an ordinary session. A service session has its own version, so that older nodes
-/// reject it. They would otherwise give the service all of the caller's permissions.
+/// The token version of an ordinary session. A service session has its own version, so that no reader can
+/// mistake it for an ordinary one, and give the service all of the caller's permissions.
 const VERSION: &[u8] = &[1];
 const SERVICE_SESSION_VERSION: &[u8] = &[2];
 

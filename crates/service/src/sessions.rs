@@ -12,7 +12,6 @@ use base64::engine::general_purpose::STANDARD;
 use kms_authz::{Federated, InheritedAttributes, Issuer, Session, Via};
 use kms_crypto::SecretBytes;
 use kms_crypto::access_key::generate_access_key_secret;
-use kms_domain::model::iam::BuiltInPolicy;
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
@@ -30,10 +29,8 @@ const TOKEN_BYTES_MAX: usize = 7_500;
 /// The length of the longest session token, in base64.
 pub const TOKEN_CHARS_MAX: usize = TOKEN_BYTES_MAX * 4 / 3;
 
-/// The maximum size of the managed policy texts that a token carries for older versions, which ignore the
-/// policy ids. More would leave too little space for the keys of peer regions, so older versions get
-/// [`DENY_ALL`] instead.
-const MANAGED_BYTES_MAX: usize = 1_024;
+/// The entry of [`TokenPayload::policies`] that stands for a managed policy. Readers drop it. It denies everything,
+/// so that a reader which failed to do so would not widen the session's access.
 const DENY_ALL: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
 
 /// The maximum duration of any session (36 hours, for a user's session).
@@ -52,8 +49,8 @@ struct TokenPayload {
     name: String,
     secret: String,
     policies: Vec<String>,
-    /// The ids of the managed session policies. The last entries of `policies` hold their texts, for older
-    /// versions.
+    /// The ids of the managed session policies. `policies` ends with one placeholder for each, and readers drop
+    /// that many entries. Without the placeholders, they would drop the session's own policies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     managed: Vec<String>,
     tags: BTreeMap<String, String>,
@@ -115,7 +112,7 @@ pub fn credentials(
     let secret = Zeroizing::new(
         secret.map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".into()))?,
     );
-    let mut payload = payload_of(state, session, &secret);
+    let mut payload = payload_of(session, &secret);
 
     let peers = accepting_peers(state, session, stand_in);
     let mut encode = |padding: usize| -> Result<String, OperationError> {
@@ -144,15 +141,9 @@ pub fn credentials(
 }
 
 /// Builds the contents of a session's token, apart from the digest of the token's other parts.
-fn payload_of(state: &State, session: &Session, secret: &str) -> TokenPayload {
-    let managed = session.managed_policies.iter().map(|id| {
-        let own = state.iam_resource(id).and_then(|row| Some(&**row.document()?));
-        own.or_else(|| Some(BuiltInPolicy::of(id)?.document))
-            .unwrap_or_default()
-    });
-    let fit = managed.clone().map(str::len).sum::<usize>() <= MANAGED_BYTES_MAX;
-    let managed = managed.map(|text| if fit { text } else { DENY_ALL });
-    let policies = session.policies.iter().map(|text| &**text).chain(managed);
+fn payload_of(session: &Session, secret: &str) -> TokenPayload {
+    let placeholders = std::iter::repeat_n(DENY_ALL, session.managed_policies.len());
+    let policies = session.policies.iter().map(|text| &**text).chain(placeholders);
 
     TokenPayload {
         principal: session.principal.to_string(),
@@ -466,6 +457,19 @@ mod tests {
             let altered = String::from_utf8(altered).unwrap();
             assert!(opens(session.id, &altered, 9).is_none(), "{index}");
         }
+    }
+
+    /// Release 0.6.0 drops one entry of `policies` for each managed policy, whatever the entry contains.
+    #[test]
+    fn token_has_a_placeholder_for_each_managed_policy() {
+        let ids = ["ANPAAAAAAAAAAAAAAAAAA", "ANPABAAAAAAAAAAAAAAAA"];
+        let session = Session {
+            managed_policies: ids.map(|id| id.parse().unwrap()).into(),
+            ..session()
+        };
+        let mut payload = payload_of(&session, "secret");
+        assert_eq!(payload.policies, ["{}", DENY_ALL, DENY_ALL]);
+        assert_eq!(take_session(session.id, &mut payload), Some(session));
     }
 
     #[test]
