@@ -26,8 +26,8 @@ use std::sync::Arc;
 
 const PATH_PREFIX: &str = "/concord.kms.v1.Kms/";
 
-/// A second name of the same service, for calls that address a region. Releases before 0.6.0 would ignore the region
-/// and use their own keys, but they reject this name.
+/// A second name of the same service, for calls that address a region. Clients use it so that a server which
+/// cannot address regions rejects the call, instead of using its own keys.
 const ADDRESSED_PATH_PREFIX: &str = "/concord.kms.v1.AddressedKms/";
 
 /// The gRPC KMS and IAM services of one node.

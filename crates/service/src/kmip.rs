@@ -5,13 +5,12 @@ use crate::change::{AppliedChange, AuthorizedChange};
 use crate::confirmation::{names, wait_limit};
 use crate::{Call, CallAction, Service};
 use kms_authz::Authorized;
-use kms_domain::feature_level::KMIP_LEVEL;
 use kms_domain::model::command::{CreateKmipObject, NewMaterial};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::kmip::KmipObject;
 use kms_domain::vocabulary::{Incarnation, KeyOrigin, MaterialId, RegionName};
 use kms_domain::{Command, Reply, State};
-use kms_kmip::{NewObject, Reason, Scope};
+use kms_kmip::{NewObject, Scope};
 use kms_platform::errors::OperationError;
 use tokio::time::timeout;
 
@@ -128,16 +127,6 @@ impl Service {
             .cloned()
             .collect();
         self.check_kmip_quorum(state, object.regions.iter())?;
-        let level = object.feature_level();
-        let is_older = |region| {
-            self.replication
-                .feature_level(region)
-                .is_some_and(|theirs| theirs < level)
-        };
-        if level > KMIP_LEVEL && (!state.has_level(level) || object.regions.iter().any(is_older)) {
-            let message = format!("this kind of object needs feature level {level} in all its regions");
-            return Err(Reason::GeneralFailure.because(message).into());
-        }
         Ok(object)
     }
 
@@ -176,13 +165,8 @@ impl Service {
         let (needed, regions) = state.kmip_quorum(replicas);
         let obstacles: Vec<String> = regions
             .iter()
-            .filter_map(|region| {
-                if self.replication.is_unreachable(region) {
-                    return Some(format!("{region} cannot be reached"));
-                }
-                (self.replication.feature_level(region)? < KMIP_LEVEL)
-                    .then(|| format!("{region} needs feature level {KMIP_LEVEL}"))
-            })
+            .filter(|region| self.replication.is_unreachable(region))
+            .map(|region| format!("{region} cannot be reached"))
             .collect();
         if regions.len() - obstacles.len() >= needed {
             return Ok(());

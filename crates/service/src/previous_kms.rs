@@ -2,7 +2,6 @@
 
 use crate::{Call, Service};
 use kms_crypto::symmetric::CiphertextHeader;
-use kms_domain::feature_level::MIGRATION_CHECKS_LEVEL;
 use kms_domain::model::adoption::Reader;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::ids::KeyIdKind;
@@ -61,8 +60,7 @@ impl Service {
     pub fn record_failed_read(&self, call: &Call, key: KeyName) {
         let state = &self.node.view().state;
         let paused_at = state.key_paused_at(self.addressed_region(call), &key);
-        if state.has_level(MIGRATION_CHECKS_LEVEL)
-            && let Some(row) = state.adoption(&key)
+        if let Some(row) = state.adoption(&key)
             && let Some(reader) = self.new_entry(call, &row.failures, paused_at)
         {
             self.key_stores.previous.record_failure(key, reader);
@@ -76,9 +74,7 @@ impl Service {
         let account = call.account();
         let row = state.read_through(region, account);
         let known = row.map(|row| row.failures.as_slice()).unwrap_or_default();
-        if state.has_level(MIGRATION_CHECKS_LEVEL)
-            && let Some(reader) = self.new_entry(call, known, state.account_paused_at(region, account))
-        {
+        if let Some(reader) = self.new_entry(call, known, state.account_paused_at(region, account)) {
             self.key_stores
                 .previous
                 .record_unidentified_failure(region, account, reader);

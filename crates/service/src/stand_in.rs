@@ -12,7 +12,6 @@ use crate::audit::HeldRecords;
 use crate::{Call, Service};
 use error_text::in_addressed_region;
 use kms_authz::{has_copy_in, stand_in_serves};
-use kms_domain::feature_level::{MANAGEMENT_LEVEL, SHARED_GRANTS_LEVEL};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::Key;
 use kms_domain::state::LossStatus;
@@ -167,7 +166,7 @@ pub(crate) fn check_manager(
     }
     Err(not_served(format!(
         "{} is standing in for {addressed} and cannot serve this request: it creates and lists keys only after a failover, \
-         for protected accounts, and from feature level {MANAGEMENT_LEVEL}",
+         and only for protected accounts",
         call.context.region
     )))
 }
@@ -192,7 +191,7 @@ const fn is_about_grants(operation: Operation) -> bool {
 /// would otherwise be incomplete, and a change would not reach that region.
 ///
 /// # Errors
-/// If the feature level of either region is too low.
+/// If the state records that copying grants to that region is paused. The leader resumes it when the region responds.
 pub fn check_has_grants(
     state: &State,
     addressed: &RegionName,
@@ -200,8 +199,8 @@ pub fn check_has_grants(
 ) -> Result<(), OperationError> {
     if is_about_grants(operation) && !state.shares_grants_with(addressed) {
         return Err(not_served(format!(
-            "Only {addressed} has its grants, because copying them needs feature level {SHARED_GRANTS_LEVEL} in both \
-             regions. Try again when {addressed} is available."
+            "Only {addressed} has its grants, because copying them has been paused since before its upgrade. \
+             Try again when {addressed} is available."
         )));
     }
     Ok(())

@@ -275,7 +275,7 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Whether the term describes a call's response. Earlier releases neither index nor search such terms.
+    /// Whether the term describes a call's response. Indexes that earlier releases wrote lack such terms.
     pub const fn is_of_outcome(self) -> bool {
         matches!(self, Self::Failed(_) | Self::Error(_) | Self::Request(_))
     }

@@ -6,7 +6,7 @@ use super::automatic::SERVICE;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1::AuditFilter;
 use kms_proto::internal::trail::v1::{SearchRequest, SearchResponse, TrailLine};
-use kms_trail::{Event, Query, Term, has_all, node_of};
+use kms_trail::{Event, Query, Term, node_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -111,7 +111,7 @@ fn automatic(line: &TrailLine) -> Option<(String, Option<String>)> {
 }
 
 /// Converts a filter to index terms.
-pub(crate) fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
+fn terms_of(filter: &AuditFilter) -> Vec<Term<'_>> {
     let terms = [
         filter.account_id.as_deref().map(Term::Account),
         filter.user_name.as_deref().map(Term::UserName),
@@ -347,11 +347,6 @@ impl Audit {
         });
         let unfinished: Vec<(Source, u64)> = unfinished.collect();
 
-        // Nodes of earlier releases ignore these criteria.
-        let mut terms = terms_of(filter);
-        terms.retain(|term| term.is_of_outcome());
-        page.events
-            .retain(|(_, line)| terms.is_empty() || has_all(&line.text, &terms));
         self.drop_duplicates(&mut page.events, filter, &unfinished).await;
 
         page.next = (!unfinished.is_empty()).then_some(next);
