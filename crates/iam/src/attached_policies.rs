@@ -26,11 +26,6 @@ pub(crate) fn attachable(state: &State, account: AccountId, arn: &str) -> Result
         Some(policy) if policy.path == PATH_PREFIX => Err(invalid_input(format!(
             "Policy {arn} is reserved for a service-linked role."
         ))),
-        Some(policy) if !state.has_level(policy.level) => Err(KmsError::UnsupportedOperation(format!(
-            "Policy {arn} needs feature level {}. Upgrade all nodes of this region and raise its level.",
-            policy.level
-        ))
-        .into()),
         _ => policy_with_arn(state, account, arn).ok_or_else(|| no_policy(arn)),
     }
 }

@@ -4,7 +4,6 @@
 //! That caller must not be able to lift a restriction, even by removing something.
 
 use crate::IamOperation;
-use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::model::iam::IamResource;
 use kms_domain::{KmsError, State};
 use kms_proto::revocations::AccessEffect;
@@ -13,17 +12,12 @@ impl IamOperation {
     /// Whether the region is fenced, and nevertheless runs this operation if its input only takes access
     /// away.
     pub fn passes_fence(self, state: &State) -> bool {
-        is_fenced_with_removals(state)
+        state.check_fence().is_err()
             && matches!(
                 AccessEffect::of(self.name),
                 AccessEffect::Removes | AccessEffect::Switches
             )
     }
-}
-
-/// Below this level, the state machine of a fenced region refuses every change of an identity.
-fn is_fenced_with_removals(state: &State) -> bool {
-    state.check_fence().is_err() && state.has_level(KEPT_REVOCATIONS_LEVEL)
 }
 
 /// Fails if the region is fenced, and the operation or its change of tags could add access. The state machine
@@ -33,7 +27,7 @@ pub(crate) fn check_fenced_change(
     operation: IamOperation,
     new: &IamResource,
 ) -> Result<(), KmsError> {
-    if !is_fenced_with_removals(state) {
+    if state.check_fence().is_ok() {
         return Ok(());
     }
 

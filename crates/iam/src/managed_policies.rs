@@ -219,7 +219,7 @@ pub(crate) async fn list(iam: &Iam) -> Result<ResponseValue, OperationError> {
             .map(|row| (sort_key(&row), Either::Left(row)));
         let built_in = BUILT_IN_POLICIES
             .iter()
-            .filter(|policy| scope != Some("Local") && state.has_level(policy.level))
+            .filter(|_| scope != Some("Local"))
             .filter(|policy| policy.path.starts_with(prefix) && policy.id().is_some_and(is_wanted))
             .map(|policy| {
                 (

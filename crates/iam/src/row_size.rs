@@ -1,12 +1,12 @@
 //! Limits the stored size of a user, group, role, policy or provider.
 //!
-//! AWS's limits count characters and ignore white space, so they do not bound the bytes. A row of over 90 KiB
-//! disables the state image on nodes that run release 0.5.0 or earlier.
+//! AWS's limits count characters and ignore white space, so they do not bound the bytes. Every node keeps
+//! each row in memory, and every change of a row writes all of it to the log.
 
 use kms_domain::KmsError;
 use kms_domain::model::iam::IamResource;
 
-/// The limit for all strings of one row together. The rest of the 90 KiB is for the name, path and ids.
+/// The limit for all strings of one row together. It does not count the name, path and ids.
 const TEXTS_BYTES_MAX: usize = 84 * 1_024;
 /// The encoding overhead of one string.
 const FRAME_BYTES: usize = 8;

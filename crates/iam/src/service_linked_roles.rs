@@ -100,14 +100,14 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     };
     let description = iam.form.description()?.unwrap_or_default();
 
-    let fill = |state: &State, row: &mut IamResource| {
+    let fill = |_: &State, row: &mut IamResource| {
         row.trust = Some(trust_policy(principal).into());
         row.session_seconds_max = roles::SESSION_SECONDS.0;
         description.clone_into(&mut row.description);
         // The policies of the other roles are about services that are not offered here.
-        let policy = &MULTI_REGION_KEYS_SERVICE_ROLE_POLICY;
-        if principal == "mrk.kms.amazonaws.com" && state.has_level(policy.level) {
-            row.attached_policies.extend(policy.id());
+        if principal == "mrk.kms.amazonaws.com" {
+            row.attached_policies
+                .extend(MULTI_REGION_KEYS_SERVICE_ROLE_POLICY.id());
         }
         Ok(())
     };
