@@ -79,7 +79,7 @@ impl ClientRequest<'_> {
         } else {
             self.service
                 .replication
-                .fetch_kmip_object(&self.other_regions()?, local, &label)
+                .fetch_kmip_object(&self.other_regions(), local, &label)
                 .await?
         };
         let state = fetched.as_ref().unwrap_or(local.state);

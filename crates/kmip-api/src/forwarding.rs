@@ -2,7 +2,6 @@
 
 use crate::calls::{ClientRequest, Outcome, Session};
 use kms_domain::State;
-use kms_domain::feature_level::KMIP_QUORUM_LEVEL;
 use kms_domain::model::key::KeyName;
 use kms_domain::multi_region::KmipMatch;
 use kms_domain::vocabulary::RegionName;
@@ -34,12 +33,6 @@ impl ClientRequest<'_> {
 
         if !replication.may_reach(primary) {
             return Err(failure("which cannot be reached").into());
-        }
-        if !replication.has_kmip_quorum_level(&self.state, primary) {
-            return Err(failure(&format!(
-                "and forwarding needs feature level {KMIP_QUORUM_LEVEL} in both regions"
-            ))
-            .into());
         }
 
         let request = HandOnRequest {

@@ -3,10 +3,8 @@
 
 use crate::calls::{ClientRequest, Outcome};
 use kms_domain::State;
-use kms_domain::feature_level::KMIP_LEVEL;
 use kms_domain::model::kmip::KmipLabel;
 use kms_domain::vocabulary::{KmipOperation, RegionName};
-use kms_kmip::Reason;
 use kms_platform::errors::OperationError;
 use kms_service::authorization::Authorizer;
 
@@ -40,7 +38,7 @@ impl ClientRequest<'_> {
         };
         if !located.is_conclusive {
             Box::pin(self.service.replication.complete_kmip_search(
-                self.other_regions()?,
+                self.other_regions(),
                 scope,
                 payload,
                 &mut located,
@@ -98,7 +96,7 @@ impl ClientRequest<'_> {
         }
 
         self.check_permission().await?;
-        let regions = self.other_regions()?;
+        let regions = self.other_regions();
         let label = KmipLabel::Identifier(id.clone());
         let (_, fetched) = Box::pin(
             self.service
@@ -110,16 +108,10 @@ impl ClientRequest<'_> {
     }
 
     /// Returns the paired regions that the client may call, and that are not lost.
-    pub(crate) fn other_regions(&self) -> Result<Vec<RegionName>, OperationError> {
-        if !self.state.has_level(KMIP_LEVEL) {
-            let message = format!(
-                "this region receives no objects below feature level {KMIP_LEVEL}; try another region"
-            );
-            return Err(Reason::GeneralFailure.because(message).into());
-        }
+    pub(crate) fn other_regions(&self) -> Vec<RegionName> {
         let mut regions = Authorizer::new(self.call, &self.state)
             .kmip_regions(&self.session.client.scope, self.key_id(&self.state));
         regions.retain(|region| !self.state.is_lost(region));
-        Ok(regions)
+        regions
     }
 }
