@@ -1,7 +1,6 @@
 //! Spreads certificate revocation lists between a node's listeners, its region's state and the peer regions.
 
 use futures_util::future::join_all;
-use kms_domain::feature_level::REVOCATION_LISTS_LEVEL;
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
 use kms_domain::{Command, Proposal};
 use kms_platform::clock::Clock;
@@ -69,9 +68,7 @@ impl Exchange {
             self.tls
                 .set_unshared_lists(if has_failed { missing.as_slice() } else { &[] });
 
-            let can_store =
-                self.raft.has_quorum() && self.raft.view().state.has_level(REVOCATION_LISTS_LEVEL);
-            if !can_store || Instant::now() < retry_at {
+            if !self.raft.has_quorum() || Instant::now() < retry_at {
                 continue;
             }
             let Some(list) = missing.into_iter().next() else {

@@ -12,7 +12,6 @@ use super::sharing::Wait;
 use super::store::{Segment, StoreError, StoredFile};
 use crate::leader::propose_at;
 use kms_backup::{Head, SegmentHead};
-use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_domain::model::command::RecordBackupProgress;
 use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Guard, State};
@@ -105,7 +104,7 @@ impl Archiver<'_> {
         if self.creator.raft.view().state.is_backup_required() {
             self.backups.store.check_outlives_node()?;
         }
-        if !self.creator.is_archiver() {
+        if !self.creator.is_writer() {
             // Applied entries are committed, and a region that has lost its quorum has no other node to store them.
             let extended = self.extend().await;
             self.coverage = None;
@@ -129,11 +128,12 @@ impl Archiver<'_> {
     /// Whether the store may have started or stopped to count since it was examined.
     fn is_outdated(&self, coverage: &Coverage) -> bool {
         let findings = &self.backups.findings;
-        let examined = &coverage.region;
+        let state = &self.creator.raft.view().state;
+        let has_other_store = state
+            .region()
+            .is_none_or(|region| region.backup_store != coverage.region.backup_store);
         coverage.counts == (findings.has(Cause::NotShared) || findings.has(Cause::UnknownStore))
-            || self.creator.raft.view().state.region().is_none_or(|region| {
-                region.backup_store != examined.backup_store || region.feature_level != examined.feature_level
-            })
+            || has_other_store
     }
 
     /// Finds where to continue. If there is no such place, requests a full backup and waits a while for it.
@@ -211,10 +211,7 @@ impl Archiver<'_> {
             self.backups.store.marker(),
             Box::pin(self.backups.read_back(region, &file))
         )?;
-        if coverage.counts
-            && region.feature_level >= STORE_IDENTITY_LEVEL
-            && !self.backups.is_own(region, marker)
-        {
+        if coverage.counts && !self.backups.is_own(region, marker) {
             return Ok(());
         }
         // Older files could have been copied to each node's own disk.

@@ -146,7 +146,7 @@ impl Backups {
             return Ok(None);
         };
         self.check_files(&region, base, &files).await?;
-        if sharing == Sharing::Checked && is_own && self.creator.is_archiver() {
+        if sharing == Sharing::Checked && is_own && self.creator.is_writer() {
             self.check_sharing(&last.name, Wait::ForOne).await?;
         }
         let last_head = match last.segment {

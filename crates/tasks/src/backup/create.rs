@@ -10,7 +10,6 @@ use kms_backup::{Head, Writer, append_row};
 use kms_crypto::region::RegionSigningKey;
 use kms_crypto::wrap::{BackupKey, RootKeyId};
 use kms_domain::KmsError;
-use kms_domain::feature_level::CONTINUOUS_BACKUP_LEVEL;
 use kms_domain::vocabulary::Timestamp;
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
@@ -65,14 +64,9 @@ impl BackupCreator {
             .is_some_and(|region| !region.fenced)
     }
 
-    /// Whether this node should write to the backup store.
+    /// Whether this node should write backups and its log to the backup store.
     pub(super) fn is_writer(&self) -> bool {
         self.raft.is_leader() && self.is_state_current()
-    }
-
-    /// Whether this node should also archive its log there.
-    pub(super) fn is_archiver(&self) -> bool {
-        self.is_writer() && self.raft.view().state.has_level(CONTINUOUS_BACKUP_LEVEL)
     }
 
     /// Returns the current time, which follows the region's time if this node's clock is wrong.

@@ -74,7 +74,7 @@ async fn inspect(backups: &Backups, probes: &mut Probes) -> Result<Option<usize>
         return Ok(None);
     }
     if let Some(last) = coverage.files.last()
-        && backups.creator.is_archiver()
+        && backups.creator.is_writer()
     {
         backups.check_sharing(&last.name, Wait::ForAll).await?;
     }

@@ -200,7 +200,7 @@ impl Backups {
 
             let lag = self.lag(&creator.raft.view(), creator.clock.now().0);
             let lag_s = lag.map_or(f64::INFINITY, |lag| lag.as_secs_f64());
-            gauge!("kms_backup_lag_seconds").set(if creator.is_archiver() { lag_s } else { 0.0 });
+            gauge!("kms_backup_lag_seconds").set(if creator.is_writer() { lag_s } else { 0.0 });
             gauge!("kms_backup_proof_age_seconds")
                 .set(self.proof_age().map_or(f64::INFINITY, |age| age.as_secs_f64()));
 
@@ -311,7 +311,7 @@ impl Backups {
     async fn prune_segments_periodically(&self) {
         loop {
             sleep(SEGMENT_PRUNE_INTERVAL).await;
-            if !self.creator.is_archiver() {
+            if !self.creator.is_writer() {
                 continue;
             }
             if let Err(error) = self.prune_segments().await {

@@ -7,7 +7,6 @@ use super::findings::{Cause, lock};
 use super::store::{Marker, settle, timestamp};
 use super::{BackupStore, Backups, Catalog, History, Loss, Relation, StoreError, background};
 use crate::leader::propose_at;
-use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore};
 use kms_domain::model::rows::Region;
 use kms_domain::{Command, Guard};
@@ -81,9 +80,6 @@ impl Backups {
         let rival = unsettled
             .iter()
             .find(|history| Some(history.incarnation) == last_writer);
-        if region.feature_level < STORE_IDENTITY_LEVEL {
-            return rival.map_or(Ok(()), |rival| Err(self.other_owner(rival)));
-        }
 
         let mut settled = histories;
         if region.covered_at.is_none() {

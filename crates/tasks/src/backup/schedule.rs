@@ -147,7 +147,7 @@ impl Schedule<'_> {
             Ok(Examined::Intact(coverage)) => {
                 self.must_write().await
                     || coverage.is_too_long(self.creator.now())
-                    || (self.creator.is_archiver() && !coverage.can_extend(raft, &raft.view()))
+                    || (self.creator.is_writer() && !coverage.can_extend(raft, &raft.view()))
             }
             Ok(_) => self.repaired_at.elapsed() >= repair_delay,
             // A store that refuses reads may still keep a backup, but nothing shows that this state is the newest.

@@ -4,7 +4,6 @@ use super::{BackupStore, Backups, ContentsError, StoreError};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kms_crypto::wrap::RootKey;
-use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_domain::model::rows::Region;
 use kms_keyring::seal::manager::refusal;
 use kms_object_store::ErrorKind;
@@ -46,9 +45,13 @@ impl Backups {
 
         // A copy that was restored for a drill must not change the records of the real region.
         let marker = self.store.marker().await?;
-        let is_own = self.creator.raft.view().state.region().is_some_and(|region| {
-            !region.fenced && (region.feature_level < STORE_IDENTITY_LEVEL || self.is_own(region, marker))
-        });
+        let is_own = self
+            .creator
+            .raft
+            .view()
+            .state
+            .region()
+            .is_some_and(|region| !region.fenced && self.is_own(region, marker));
         if !is_own {
             return Err(StoreError::Other(
                 "the region has not adopted the store".to_owned(),

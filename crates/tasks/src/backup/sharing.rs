@@ -4,7 +4,6 @@ use super::findings::Cause;
 use super::{Backups, StoreError};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use kms_domain::feature_level::STORE_IDENTITY_LEVEL;
 use kms_object_store::ErrorKind;
 use kms_proto::internal::backup::v1::backup_internal_client::BackupInternalClient;
 use kms_proto::internal::backup::v1::backup_internal_server::{BackupInternal, BackupInternalServer};
@@ -24,7 +23,7 @@ const START_BYTES: u64 = 64;
 
 const REQUEST_BYTES_MAX: usize = 4_096;
 
-/// The responses of the members. One that is down or runs an older release gives none.
+/// The responses of the members. One that is down gives none.
 #[derive(Default)]
 struct Responses {
     is_found: bool,
@@ -50,9 +49,7 @@ impl Backups {
             // Silence does not show that the store has become shared.
             return Ok(());
         }
-        let is_unshared = responses.is_missed
-            && !responses.is_found
-            && self.creator.raft.view().state.has_level(STORE_IDENTITY_LEVEL);
+        let is_unshared = responses.is_missed && !responses.is_found;
         self.findings
             .set(Cause::NotShared, is_unshared.then(|| self.describe(&responses)));
         if wait == Wait::ForAll {

@@ -223,7 +223,7 @@ impl Member {
     }
 
     /// Fails if replacing `old` would generate a key pair before the members with lower ids have finished.
-    /// Nodes that share a token would otherwise each generate one, and older releases refuse such duplicates.
+    /// Nodes that share a token would otherwise each generate one, and leave duplicates in it.
     async fn check_turn(&self, old: &Seal, rotation: &RootRotation) -> Result<(), OperationError> {
         let node = &self.node;
         let members = node.raft.member_ids();
