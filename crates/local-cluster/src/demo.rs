@@ -14,7 +14,6 @@ use crate::hsm::HSMS;
 use crate::wait::until;
 use anyhow::Context;
 use application::Application;
-use kms_domain::feature_level::PROTECTION_LEVEL;
 use serde_json::Value;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -146,15 +145,8 @@ impl<W: Write> Demo<'_, W> {
         if !application::has_stand_in(self.cluster, stand_in)? {
             return self.detail("Skipping it: this cluster has no [stand_in]. Create a new one to see it.");
         }
-        let cluster = self.cluster;
-        for node in cluster.nodes() {
-            if cluster.status(&node).await?.feature_level < PROTECTION_LEVEL {
-                return self.detail(
-                    "Skipping it: run `kmsctl region raise-feature-level` in every region to see it.",
-                );
-            }
-        }
 
+        let cluster = self.cluster;
         for own in [region, stand_in] {
             let protect = ["accounts", "protect", ACCOUNT];
             self.show_command(own, &protect)?;
