@@ -1,6 +1,6 @@
 """Checks `kmsctl disaster readiness` against real calls, on an installation with mistakes and harmless look-alikes.
 
-Usage: readiness.py STEP KMSCTL KMSCTL_CONFIG LOST STAND_IN
+Usage: readiness.py STEP KMSCTL KMSCTL_CONFIG LOST STAND_IN COVERAGE
 The account's home is the lost region. The steps share their data through a file beside the configuration.
 """
 
@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
 from waiting import until
 
-STEP, KMSCTL, CONFIG, LOST, STAND_IN = sys.argv[1:]
+STEP, KMSCTL, CONFIG, LOST, STAND_IN = sys.argv[1:6]
 FILE = pathlib.Path(CONFIG).with_name("readiness.json")
 ACCOUNT = "111122223333"
 SESSION = boto3.Session(profile_name=f"concord-{LOST}")
@@ -31,23 +31,8 @@ REPORT = ["disaster", "readiness", "--lost", LOST, "--to", STAND_IN]
 CONTEXT = {"team": "it's $a"}
 # Every principal calls these keys. The others fail or work for everyone, so only "app" calls them.
 SHARED = ["linked", "unlinked", "lenient", "reworded"]
-# The words of `kmsctl status` for each code of the report.
-COUNTED = {
-    "single_region_key": "account not protected",
-    "no_replica": "no replica",
-    "alias": "missing alias",
-}
-DOUBTED = {
-    "key_state": "copies differ",
-    "unlinked_key": "copies differ",
-    "iam_policy": "regional policies",
-    "grant": "grants",
-    "block": "blocks",
-    "key_policy": "regional policies",
-    "guest_session": "no guest sessions",
-    "settings_disputed": "disputed settings",
-    "not_replicated": "interrupted replication",
-}
+# For each code of the report, the words of `kmsctl status`, and whether it counts the keys.
+COVERAGE = json.loads(sys.argv[6])
 
 
 @functools.cache
@@ -308,8 +293,9 @@ def status_agrees() -> bool:
 
     stopping = set()
     for finding in saved["report"]["Findings"]:
-        assert (COUNTED | DOUBTED)[finding["Code"]] in text, (finding, text)
-        if finding["Code"] in COUNTED:
+        coverage = COVERAGE[finding["Code"]]
+        assert coverage["words"] in text, (finding, text)
+        if coverage["counted"]:
             stopping |= {row["Key"] for row in finding["Affected"]}
 
     if stopping:

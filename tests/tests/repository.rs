@@ -13,6 +13,5 @@ mod metrics;
 mod named_commands;
 mod operations;
 mod problems;
-mod readiness;
 mod skips;
 mod versions;

@@ -1,12 +1,12 @@
 //! Code generated from proto/: the public APIs, the RPCs between nodes and regions, and the encoding of log
-//! entries, rows and snapshots. Apart from [`protocol_text`], [`admin_access`], [`floor`] and [`revocations`],
-//! this crate does not interpret messages.
+//! entries, rows and snapshots. The other modules define what senders and receivers must interpret alike.
 
 include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
 pub mod admin_access;
 mod audit_serde;
 pub mod floor;
+pub mod outage;
 pub mod protocol_text;
 mod redacted;
 pub mod revocations;

@@ -11,6 +11,7 @@ use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_platform::clock::milliseconds;
 use kms_proto::admin::v1;
+use kms_proto::outage::KMIP_DOUBT;
 use kms_raft::View;
 use kms_replication::PeerHeartbeat;
 use std::sync::Arc;
@@ -19,9 +20,6 @@ use std::time::Duration;
 /// The longest wait for counts that scan the state. A late response would make a large, healthy region look
 /// unreachable, so it is sent without them instead.
 const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The doubt of a region with KMIP objects. `kmsctl status` recognizes this text.
-const KMIP_DOUBT: &str = "KMIP objects";
 
 impl AdminCall {
     /// Reports the node's health without contacting any other node.

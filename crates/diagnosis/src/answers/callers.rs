@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kms_proto::admin::v1::OutageForecast;
+use kms_proto::outage::{KMIP_DOUBT, Mismatch};
 use kms_text::{count, plural};
 
 use super::{Outcome, StandIn, Verdict, unknown};
@@ -12,10 +13,6 @@ use crate::topology::{Region, Topology};
 
 /// A balancer's check is evidence for this long. Nodes report a silent balancer after the same time.
 const CHECK_VALID_MS: u64 = 30_000;
-
-/// The doubt of a region with KMIP objects. Balancers never send KMIP to a stand-in, and the readiness report
-/// does not cover it.
-const KMIP_DOUBT: &str = "KMIP objects";
 
 pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     if topology.is_witness(region) {
@@ -220,12 +217,12 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
     for partner in partners {
         if own.copies_checksums.get(&partner.name) != forecast_of(partner)?.copies_checksums.get(&region.name)
         {
-            doubts.insert("copies differ");
+            doubts.insert(Mismatch::Copies.as_str());
         }
 
         for (_, health) in partner.node_health() {
             if health.stand_in_partners.get(&region.name) != Some(&true) {
-                doubts.insert("incomplete stand-in");
+                doubts.insert(Mismatch::IncompleteStandIn.as_str());
             }
             if own.accepts_guests
                 && health
@@ -233,10 +230,10 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
                     .as_ref()
                     .is_some_and(|theirs| !theirs.accepts_guests)
             {
-                doubts.insert("no guest sessions");
+                doubts.insert(Mismatch::GuestSessions.as_str());
             }
             if health.disputed_resources.is_some_and(|resources| resources > 0) {
-                doubts.insert("disputed settings");
+                doubts.insert(Mismatch::DisputedSettings.as_str());
             }
         }
 
@@ -244,7 +241,7 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
             .peer(&partner.name)
             .is_some_and(|peer| peer.problem.is_some())
         {
-            doubts.insert("interrupted replication");
+            doubts.insert(Mismatch::InterruptedReplication.as_str());
         }
     }
     Some(doubts)

@@ -125,6 +125,23 @@ fn guest_sessions_count_only_if_the_stand_in_accepts_them() {
 }
 
 #[test]
+fn state_of_the_stand_in_and_its_link_raises_doubts() {
+    let mut world = protected();
+    world.health(EU, |health| health.disputed_resources = Some(1));
+    expect(&world, LoseRegion, Unknown, "(disputed settings)");
+
+    let mut world = protected();
+    world.health(EU, |health| {
+        health.stand_in_partners = [(US.to_owned(), false)].into()
+    });
+    expect(&world, LoseRegion, Unknown, "(incomplete stand-in)");
+
+    let mut world = protected();
+    world.silence(US, EU, 20_000);
+    expect(&world, LoseRegion, Unknown, "(interrupted replication)");
+}
+
+#[test]
 fn stand_in_does_not_cover_kmip_clients() {
     let mut world = protected();
     world.health(US, |health| {

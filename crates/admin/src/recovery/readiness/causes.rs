@@ -13,10 +13,11 @@ use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::vocabulary::{AliasName, GrantId, IamId, KeyOrigin, RegionName};
 use kms_proto::admin::v1::{AccessCause, FixCommand};
+use kms_proto::outage::CauseCode;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Status must not promise more than the report, so [`kms_domain::State::outage_forecast`] covers each cause.
+/// What decided a sample. Its description has a [`CauseCode`], which may also depend on the state.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     /// The other region lacks the key.
@@ -68,9 +69,9 @@ fn command(region: &RegionName, line: &str) -> FixCommand {
     }
 }
 
-fn about_key(code: &str, key: KeyName) -> AccessCause {
+fn about_key(code: CauseCode, key: KeyName) -> AccessCause {
     AccessCause {
-        code: code.to_owned(),
+        code: code.into(),
         account_id: Some(key.account.to_string()),
         ..Default::default()
     }
@@ -155,7 +156,7 @@ impl Outage<'_> {
                     &format!("accounts protect {}", key.name.account),
                 )],
                 manual: true,
-                ..about_key("single_region_key", key.name)
+                ..about_key(CauseCode::SingleRegionKey, key.name)
             };
         }
 
@@ -170,7 +171,7 @@ impl Outage<'_> {
                     .to_owned(),
                 commands: vec![command(&self.own, &create)],
                 manual: true,
-                ..about_key("single_region_key", key.name)
+                ..about_key(CauseCode::SingleRegionKey, key.name)
             };
         }
 
@@ -190,7 +191,7 @@ impl Outage<'_> {
             summary: format!("{id} has no replica in {other}."),
             advice: "Replicate the key.".to_owned(),
             commands,
-            ..about_key("no_replica", key.name)
+            ..about_key(CauseCode::NoReplica, key.name)
         }
     }
 
@@ -221,7 +222,7 @@ impl Outage<'_> {
             advice: advice.to_owned(),
             commands: lines.iter().map(|line| command(region, line)).collect(),
             manual: self.is_stand_in() && key_state == KeyState::PendingImport,
-            ..about_key("key_state", key.name)
+            ..about_key(CauseCode::KeyState, key.name)
         }
     }
 
@@ -230,7 +231,7 @@ impl Outage<'_> {
         let mut cause = AccessCause {
             summary: format!("{alias} is not linked to {id} in {}.", self.own),
             advice: "Link the key, so that every copy has the primary's aliases.".to_owned(),
-            ..about_key("alias", key.name)
+            ..about_key(CauseCode::Alias, key.name)
         };
 
         let target = self.state.alias(key.name.account, alias).map(|row| row.key_id);
@@ -275,7 +276,7 @@ impl Outage<'_> {
                 self.primary_of(key)
             ),
             commands: vec![self.link(key)],
-            ..about_key("unlinked_key", key.name)
+            ..about_key(CauseCode::UnlinkedKey, key.name)
         }
     }
 
@@ -292,7 +293,7 @@ impl Outage<'_> {
                 command(primary, &format!("policy put {id} policy.json")),
             ],
             manual: true,
-            ..about_key("key_policy", key.name)
+            ..about_key(CauseCode::KeyPolicy, key.name)
         }
     }
 
@@ -330,7 +331,7 @@ impl Outage<'_> {
             None => "The permissions boundary".to_owned(),
         };
         Some(AccessCause {
-            code: "iam_policy".to_owned(),
+            code: CauseCode::IamPolicy.into(),
             summary: format!(
                 "{subject} {} treats the two regions differently.",
                 policy.describe()
@@ -347,7 +348,7 @@ impl Outage<'_> {
 
     fn grant(&self, grant: &Grant) -> AccessCause {
         let id = grant.key.key_id;
-        let mut cause = about_key("grant", grant.key);
+        let mut cause = about_key(CauseCode::Grant, grant.key);
         cause.summary = format!("Grant {} on {id} exists only in {}.", grant.id, self.own);
 
         if !id.is_multi_region() {
@@ -430,7 +431,7 @@ impl Outage<'_> {
         }
         let line = format!("blocks add {who} --reason blocked-in-{}", self.own);
         AccessCause {
-            code: "block".to_owned(),
+            code: CauseCode::Block.into(),
             summary: format!("{who} is blocked only in {}.", self.own),
             advice: "Block it in both regions.".to_owned(),
             commands: vec![command(self.other_region(), &line)],
@@ -445,7 +446,7 @@ impl Outage<'_> {
             "Set `guest_sessions = true` under `[stand_in]` in both regions, and restart their nodes."
         };
         AccessCause {
-            code: "guest_session".to_owned(),
+            code: CauseCode::GuestSession.into(),
             summary: format!(
                 "Sessions that {} has issued fail until they are renewed.",
                 self.lost
@@ -458,7 +459,7 @@ impl Outage<'_> {
 
     fn disputed(&self) -> AccessCause {
         AccessCause {
-            code: "settings_disputed".to_owned(),
+            code: CauseCode::SettingsDisputed.into(),
             summary: format!("A disputed setting denies these calls in {}.", self.own),
             advice: "Adopt or discard its returned value, and run the report again.".to_owned(),
             commands: vec![command(&self.own, "disaster review")],
@@ -469,7 +470,7 @@ impl Outage<'_> {
 
     fn lag(&self) -> AccessCause {
         AccessCause {
-            code: "not_replicated".to_owned(),
+            code: CauseCode::NotReplicated.into(),
             summary: "A change to a key or identity has not reached both regions.".to_owned(),
             advice: "Run the report again. If this persists, check replication.".to_owned(),
             commands: vec![command(&self.lost, "replication status")],

@@ -7,6 +7,7 @@ use std::path::Path;
 use kms_proto::admin::v1::{
     AccessCause, AccessOutcome, AccessSample, AccessVerdict, EvaluateAccessSamplesResponse,
 };
+use kms_proto::outage::CauseCode;
 use kms_text::{count, shell_word};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -112,7 +113,7 @@ impl Report {
 
     pub(super) fn add_not_configured(&mut self, lost: &str, to: &str) {
         let cause = AccessCause {
-            code: "not_configured".to_owned(),
+            code: CauseCode::NotConfigured.into(),
             summary: format!(
                 "{to} does not stand in for {lost}, so every application must switch regions itself."
             ),
