@@ -1,6 +1,7 @@
 //! Whether the node is serving, and for which other regions, for the listeners that report it.
 
 use kms_domain::vocabulary::RegionName;
+use kms_proto::balancer::is_check_recent;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,9 +10,6 @@ use tokio::sync::watch;
 
 /// How long a node reports a request for another region, or an outdated health check.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
-
-/// Load balancers count as stopped after this time without a check.
-const SILENT_AFTER: Duration = Duration::from_secs(30);
 
 /// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,7 +102,7 @@ impl Readiness {
     /// Whether all balancers have stopped checking a node that serves keys. A Kubernetes Service passes no checks
     /// to other nodes.
     pub fn has_silent_balancer(&self) -> bool {
-        let is_overdue = self.balancer_check_age().is_some_and(|age| age >= SILENT_AFTER);
+        let is_overdue = self.balancer_check_age().is_some_and(|age| !is_check_recent(age));
         is_overdue && self.had_balancer.load(Ordering::SeqCst) && self.serves_keys()
     }
 

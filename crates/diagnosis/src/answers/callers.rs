@@ -1,8 +1,10 @@
 //! Whether applications continue without a node or a region. They need both a server and a way to reach it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kms_proto::admin::v1::OutageForecast;
+use kms_proto::balancer::is_check_recent;
 use kms_proto::outage::{KMIP_DOUBT, Mismatch};
 use kms_text::{count, plural};
 
@@ -10,9 +12,6 @@ use super::{Outcome, StandIn, Verdict, unknown};
 use crate::HttpEndpoint;
 use crate::text::list;
 use crate::topology::{Region, Topology};
-
-/// A balancer's check is evidence for this long. Nodes report a silent balancer after the same time.
-const CHECK_VALID_MS: u64 = 30_000;
 
 pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     if topology.is_witness(region) {
@@ -269,7 +268,9 @@ fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Ve
 }
 
 fn is_checked(region: &Region<'_>) -> bool {
-    balancer_check_age_ms(region).is_some_and(|age_ms| age_ms < CHECK_VALID_MS)
+    balancer_check_age_ms(region)
+        .map(Duration::from_millis)
+        .is_some_and(is_check_recent)
 }
 
 /// Why the callers of `region` may not be moved to its other nodes, or to `partners`.

@@ -1,12 +1,12 @@
 //! Compares a region's replicated settings, its peers and its load balancer with the topology.
 
+use std::time::Duration;
+
 use kms_proto::admin::v1::NodeHealth;
+use kms_proto::balancer::is_check_recent;
 use kms_setup::expected::Expected;
 
 use super::{Action, Call, Difference, Manual, Region};
-
-/// A balancer that has not checked any node for this long is not running.
-const BALANCER_SILENCE_MAX_MS: u64 = 30_000;
 
 pub(super) fn compare(expected: &Expected, region: &Region<'_>, all: &[Region<'_>]) -> Vec<Difference> {
     let Some(health) = &region.newest.health else {
@@ -135,7 +135,8 @@ fn balancer(region: &Region<'_>) -> Option<Difference> {
         .node_health()
         .filter_map(|health| health.balancer_check_age_ms)
         .min();
-    if !region.expected.has_balancer || !is_known || age_ms.is_some_and(|ms| ms <= BALANCER_SILENCE_MAX_MS) {
+    let is_checked = age_ms.map(Duration::from_millis).is_some_and(is_check_recent);
+    if !region.expected.has_balancer || !is_known || is_checked {
         return None;
     }
 

@@ -133,7 +133,7 @@ fn older_files_are_never_to_be_installed() {
 fn balancer_counts_only_while_it_checks_the_region() {
     let mut case = Case::new();
     case.region.has_balancer = true;
-    for (age_ms, differences) in [(None, 1), (Some(500), 0), (Some(60_000), 1)] {
+    for (age_ms, differences) in [(None, 1), (Some(500), 0), (Some(30_000), 1), (Some(60_000), 1)] {
         case.health.balancer_check_age_ms = age_ms;
         assert_eq!(case.actions().len(), differences, "{age_ms:?}");
     }
