@@ -8,6 +8,8 @@ use crate::identity::Identity;
 use crate::key_policy::{POLICY_NAME, find_iam_resource};
 use crate::parameters::{constraint_type, reads_boundary};
 use crate::{Action, Caller, Parameter, Request, Resource, Via};
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::iam::{BuiltInPolicy, IamResource};
 use kms_domain::model::key::Key;
@@ -377,35 +379,13 @@ fn pairs_of(tags: Option<&Tags>) -> impl Iterator<Item = (&str, &str)> {
     tags.map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
-/// Formats a time like `2026-12-24T13:49:32Z`.
+/// Formats a time like `2026-12-24T13:49:32Z`. A time after the year 9999 becomes that year's last second.
 fn iso_8601(time: Timestamp) -> String {
-    let seconds = time.0 / 1_000;
-    let days = seconds / 86_400;
-    let second = seconds % 86_400;
+    const UNIX_EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
-    // Count days from 1 March of year 0, in eras of 400 years (Howard Hinnant, "chrono-Compatible Low-Level
-    // Date Algorithms").
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-
-    let hour = second / 3_600;
-    let minute = second / 60 % 60;
-    format!(
-        "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{:02}Z",
-        second % 60
-    )
+    let seconds = i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX);
+    let utc = UNIX_EPOCH.saturating_add(SignedDuration::from_secs(seconds));
+    format!("{utc:.0}Z")
 }
 
 #[cfg(test)]
@@ -424,6 +404,12 @@ mod tests {
         ] {
             assert_eq!(iso_8601(Timestamp(seconds * 1_000)), expected);
         }
+    }
+
+    #[test]
+    fn fractions_are_dropped_and_the_year_has_four_digits() {
+        assert_eq!(iso_8601(Timestamp(1_999)), "1970-01-01T00:00:01Z");
+        assert_eq!(iso_8601(Timestamp(u64::MAX)), "9999-12-31T23:59:59Z");
     }
 
     /// The calendar repeats every 400 years.

@@ -1,11 +1,12 @@
 //! Values of Date operators: the ISO 8601 forms of <https://www.w3.org/TR/NOTE-datetime>, or Unix time.
 
+use jiff::civil;
+
 /// Nanoseconds since 1970-01-01T00:00:00Z.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Date(i128);
 
 const NANOSECONDS: i128 = 1_000_000_000;
-const DAY_SECONDS: i64 = 86_400;
 
 /// The most digits in the fraction of a second.
 const FRACTION_DIGITS_MAX: usize = 9;
@@ -32,11 +33,11 @@ impl Date {
         let year = digits(parts.next()?, 4)?;
         let month = parts.next().map_or(Some(1), |month| digits(month, 2))?;
         let day = parts.next().map_or(Some(1), |day| digits(day, 2))?;
-        if parts.next().is_some() || !(1..=days_of_month(year, month)?).contains(&day) {
+        if parts.next().is_some() {
             return None;
         }
 
-        let midnight = days_since_1970(year, month, day) * DAY_SECONDS;
+        let midnight = start_of_day(year, month, day)?;
         match time {
             None => Some(Self::at(midnight, 0)),
             // A time requires a complete date.
@@ -91,27 +92,17 @@ fn digits(text: &str, count: usize) -> Option<i64> {
     if all { text.parse().ok() } else { None }
 }
 
-fn days_of_month(year: i64, month: i64) -> Option<i64> {
-    let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        1 | 3 | 5 | 7 | 8 | 10 | 12 => Some(31),
-        4 | 6 | 9 | 11 => Some(30),
-        2 if is_leap_year => Some(29),
-        2 => Some(28),
-        _ => None,
-    }
-}
+/// Returns the Unix time at which a day starts in UTC, or `None` if the calendar has no such day.
+fn start_of_day(year: i64, month: i64, day: i64) -> Option<i64> {
+    const UNIX_EPOCH: civil::Date = civil::Date::constant(1970, 1, 1);
 
-/// Counts days in the Gregorian calendar. Years start in March here, so that a leap day is the last day of
-/// its year.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month < 3 { year - 1 } else { year };
-    let month = (month + 9) % 12;
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    let day_of_year = (153 * month + 2) / 5 + day - 1;
-    // Days from 1 March of year 0 to 1 January 1970.
-    const UNTIL_1970: i64 = 719_468;
-    year * 365 + leap_days + day_of_year - UNTIL_1970
+    let date = civil::Date::new(
+        year.try_into().ok()?,
+        month.try_into().ok()?,
+        day.try_into().ok()?,
+    )
+    .ok()?;
+    Some(date.duration_since(UNIX_EPOCH).as_secs())
 }
 
 #[cfg(test)]
