@@ -8,6 +8,7 @@ mod files;
 mod identities;
 mod keys;
 mod kmip;
+mod migration;
 mod seals;
 mod versions;
 

@@ -11,6 +11,7 @@ pub mod outage;
 pub mod protocol_text;
 mod redacted;
 pub mod revocations;
+mod status_fields;
 
 /// The generated code. It requires modules that mirror the .proto packages.
 #[allow(missing_docs, unreachable_pub, clippy::all, rustdoc::all)]

@@ -120,6 +120,22 @@ impl Seal {
         })
     }
 
+    /// For a `file` seal, returns whether systemd provides the file as a credential.
+    pub fn is_systemd_credential(&self) -> Option<bool> {
+        match &self.copy {
+            SealedCopy::File(path) => Some(path.starts_with("/run/credentials")),
+            _ => None,
+        }
+    }
+
+    /// Returns the id of a `shamir` seal's set of shares, in hexadecimal.
+    pub fn share_set(&self) -> Option<String> {
+        match &self.copy {
+            SealedCopy::Shamir { set, .. } => Some(format!("{:x}", base16ct::HexDisplay(set))),
+            _ => None,
+        }
+    }
+
     /// Returns the number of shares of a `shamir` seal.
     pub const fn quorum(&self) -> Option<Quorum> {
         match self.copy {

@@ -8,7 +8,7 @@ use kms_domain::limits::LOG_TIME_LAG_MS_MAX;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::recovery::FenceReason;
-use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::vocabulary::{AccountId, RegionName, Timestamp};
 use kms_platform::clock::milliseconds;
 use kms_proto::admin::v1;
 use kms_proto::outage::KMIP_DOUBT;
@@ -34,6 +34,19 @@ impl AdminCall {
         let stalls = self.raft.log_stalls();
         let now = self.clock.now();
         let log_time = Some(state.log_time()).filter(|time| time.0 > 0);
+
+        let previous_kms_accounts: Vec<_> = self
+            .key_stores
+            .previous
+            .clients
+            .iter()
+            .map(|client| regional_account(client.account, &client.region))
+            .collect();
+        let paused_accounts: Vec<_> = state
+            .read_throughs()
+            .filter(|row| row.paused_at.is_some())
+            .map(|row| regional_account(row.account, &row.region))
+            .collect();
 
         let health = v1::NodeHealth {
             log_time_offset_ms: log_time.and_then(|time| time.0.checked_signed_diff(now.0)),
@@ -68,19 +81,11 @@ impl AdminCall {
                 .collect(),
             witness: state.is_witness(&self.config.region),
             protection_problem: crate::protection_problem(&self.config, state),
-            previous_kms: self
-                .key_stores
-                .previous
-                .clients
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
+            previous_kms: previous_kms_accounts.iter().map(ToString::to_string).collect(),
+            previous_kms_accounts,
             migration_problem: self.key_stores.previous.problem(state),
-            paused_previous_kms: state
-                .read_throughs()
-                .filter(|row| row.paused_at.is_some())
-                .map(|row| format!("{} in {}", row.account, row.region))
-                .collect(),
+            paused_previous_kms: paused_accounts.iter().map(ToString::to_string).collect(),
+            paused_previous_kms_accounts: paused_accounts,
             identity_rows: state.identity_rows().map(identity_rows).into(),
             clocks_disputed: self.clock.is_disputed(),
             commits_stalled_ms: stalls.commits.map(milliseconds),
@@ -201,6 +206,13 @@ impl AdminCall {
             primary_keys: None,
             home_accounts: None,
         }
+    }
+}
+
+fn regional_account(account: AccountId, region: &RegionName) -> v1::RegionalAccount {
+    v1::RegionalAccount {
+        account_id: account.to_string(),
+        region: region.to_string(),
     }
 }
 

@@ -7,9 +7,6 @@ use crate::rules::unsealed;
 use crate::topology::Region;
 use crate::{Problem, ProblemKind, Severity};
 
-/// The folder in which systemd provides credentials.
-const CREDENTIALS: &str = "/run/credentials/";
-
 /// The prerequisite for opening a seal, from the easiest to the hardest.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 enum Need {
@@ -25,7 +22,7 @@ impl Need {
     fn of(seal: &SealStatus) -> Self {
         match seal.provider.as_str() {
             _ if !seal.automatic || seal.problem.is_some() => Self::Operator,
-            "file" if seal.detail.starts_with(CREDENTIALS) => Self::Credential,
+            "file" if seal.is_systemd_credential() => Self::Credential,
             "file" => Self::File,
             "kms" => Self::Kms,
             _ => Self::Token,

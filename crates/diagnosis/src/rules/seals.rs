@@ -52,15 +52,12 @@ fn grouped<K: Ord>(entries: impl IntoIterator<Item = (K, u64)>) -> Option<BTreeM
 }
 
 fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let sealed = || region.nodes.iter().filter(|node| is_sealed(node));
-    let sentences = grouped(sealed().map(|node| (node.not_serving_reason(), node.node_id)))?;
-    let sentences = sentences.iter().map(|(reason, ids)| {
-        // The problem has its own command, which names the context.
-        let cause = reason
-            .split(". To ")
-            .next()
-            .unwrap_or_default()
-            .trim_start_matches("sealed: ");
+    let causes = region
+        .nodes
+        .iter()
+        .filter_map(|node| Some((node.sealed_cause()?, node.node_id)));
+    let causes = grouped(causes)?;
+    let sentences = causes.iter().map(|(cause, ids)| {
         let verb = plural(ids.len(), "is", "are");
         format!("In {}, {} {verb} sealed: {cause}.", region.name, nodes(ids))
     });

@@ -169,8 +169,12 @@ impl Add {
             "Seal \"{}\" exists ({}), so no new shares were created.",
             seal.name, seal.detail
         ));
-        // The description of a seal ends with its set, which is also in the names of the share files.
-        let marker = format!("-share-{}-", seal.detail.rsplit(' ').next().unwrap_or_default());
+        let Some(set) = seal.set_of_shares() else {
+            return Ok(None);
+        };
+
+        // The folder may also have the files of other sets.
+        let marker = format!("-share-{set}-");
         let entries = folder.read_dir().into_iter().flatten().flatten();
         let of_set = entries.filter(|entry| entry.file_name().to_string_lossy().contains(&marker));
         let files: Vec<PathBuf> = of_set.map(|entry| entry.path()).collect();

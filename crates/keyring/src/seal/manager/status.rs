@@ -17,6 +17,7 @@ impl SealManager {
             root_key_id: state.root_key().map(|id| id.to_string()),
             seals,
             problem: state.file_problem(),
+            sealed_cause: state.is_sealed().then(|| state.sealed_cause()),
         }
     }
 
@@ -84,6 +85,8 @@ impl State {
             automatic: provider.is_automatic(),
             self_contained: provider.needs_no_other_machine(),
             detail: seal.detail(),
+            systemd_credential: seal.is_systemd_credential(),
+            share_set: seal.share_set(),
             created_at: time(seal.created_at_ms).map(Into::into),
             tested: problem.is_none() && tested_at.is_some(),
             tested_at: tested_at.map(Into::into),

@@ -126,7 +126,8 @@ impl State {
         self.seals.is_none() || automatic.any(|seal| !has_failed(seal))
     }
 
-    fn sealed_reason(&self) -> String {
+    /// Explains why the node is sealed.
+    pub(super) fn sealed_cause(&self) -> String {
         let mut causes: Vec<String> = self.problem.iter().cloned().collect();
         for (id, (seal, _)) in &self.unsealing.keys {
             let opened = format!("{seal} holds root key {id}");
@@ -160,18 +161,20 @@ impl State {
         } else if !automatic.is_empty() || !self.unusable_files.is_empty() {
             causes.push("retrying".to_owned());
         }
+        causes.join("; ")
+    }
 
-        let has = |provider| manual.iter().any(|seal| seal.provider() == provider);
+    fn sealed_reason(&self) -> String {
+        let cause = self.sealed_cause();
+
+        let has = |provider| self.unopened_seals().any(|seal| seal.provider() == provider);
         let has_nothing = self.seals().is_empty() && self.problem.is_none() && self.unusable_files.is_empty();
         let purpose = match (has(Provider::Shamir), has(Provider::Passphrase)) {
             (true, _) => "unseal with shares",
             (false, true) => "unseal with a passphrase",
             (false, false) if has_nothing => "copy the seals of another node",
-            (false, false) => return format!("sealed: {}", causes.join("; ")),
+            (false, false) => return format!("sealed: {cause}"),
         };
-        format!(
-            "sealed: {}. To {purpose}, run: kmsctl seal unseal",
-            causes.join("; ")
-        )
+        format!("sealed: {cause}. To {purpose}, run: kmsctl seal unseal")
     }
 }
