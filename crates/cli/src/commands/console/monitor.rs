@@ -142,11 +142,10 @@ impl Monitor {
 }
 
 fn layout_json(region: &RegionLayout<'_>) -> Value {
-    let best = region.best_node.map(message::of).unwrap_or_default();
     let nodes = region
         .nodes
         .iter()
-        .map(|node| with_summary(&message::of(*node), &best));
+        .map(|node| with_summary(node, region.best_node));
     let failures = region.failures.iter();
     let failures = failures.map(|(endpoint, reason)| json!({ "Endpoint": endpoint, "Reason": reason }));
     let links = region.links.iter().map(|(peer, state)| {

@@ -108,9 +108,9 @@ pub(super) async fn raise_feature_level(
         let nodes = status::query_all_nodes(session.admin(TIMEOUT)?).await;
         let newest = nodes
             .iter()
-            .filter_map(|(_, node)| node.as_ref().ok()?["NewestFeatureLevel"].as_u64())
+            .filter_map(|(_, node)| Some(node.as_ref().ok()?.newest_feature_level))
             .max();
-        if let Some(newest) = newest.filter(|newest| *newest > response.feature_level.into()) {
+        if let Some(newest) = newest.filter(|newest| *newest > response.feature_level) {
             return Err(Failure::PartlyDone(format!(
                 "the region has feature level {}, because a node does not support level {newest}: upgrade every node first",
                 response.feature_level
