@@ -1,12 +1,15 @@
 //! `kmsctl seal status`.
 
+use std::rc::Rc;
+
+use kms_proto::admin::v1::SealStatus;
 use serde_json::{Value, json};
 
-use super::nodes::Nodes;
+use super::nodes::{Node, Nodes};
 use crate::failure::Failure;
+use crate::json as message;
 use crate::output::{self, Column};
 use crate::session::Session;
-use crate::{json as message, pages};
 
 const NODES: &[Column] = &[
     ("NODE", "/NodeId"),
@@ -25,53 +28,41 @@ const SEALS: &[Column] = &[
 /// Prints the seals of every node. Fails only if no node responds.
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let Nodes { nodes, missing } = Nodes::survey(session).await?;
-    let nodes = nodes.iter().map(|node| {
-        let mut value = message::of(&node.seals);
-        value["NodeId"] = json!(node.id);
-        if node.seals.sealed {
-            value["Reason"] = json!(node.status.not_serving_reason);
-        }
-        value
-    });
-    let nodes: Vec<Value> = nodes.collect();
+    let described = Vec::from_iter(nodes.iter().map(|node| to_json(node)));
     output::print(
         session.format(),
-        &json!({ "Nodes": nodes, "Missing": missing }),
+        &json!({ "Nodes": described, "Missing": missing }),
         || tables(&nodes, &missing),
     )
 }
 
-fn tables(nodes: &[Value], missing: &[String]) -> String {
+fn to_json(node: &Node) -> Value {
+    let mut value = message::of(&node.seals);
+    value["NodeId"] = json!(node.id);
+    if node.seals.sealed {
+        value["Reason"] = json!(node.status.not_serving_reason);
+    }
+    value
+}
+
+fn tables(nodes: &[Rc<Node>], missing: &[String]) -> String {
     let mut node_rows = Vec::new();
     let mut seal_rows = Vec::new();
     let mut notes = Vec::new();
     for node in nodes {
-        let id = &node["NodeId"];
-        let seals = pages::rows(node, "Seals");
-        let mut row = node.clone();
-        row["State"] = json!(if node["Sealed"] == true {
-            "SEALED"
-        } else {
-            "unsealed"
-        });
+        let mut row = to_json(node);
+        row["State"] = json!(if node.seals.sealed { "SEALED" } else { "unsealed" });
         node_rows.push(row);
 
-        let has_several_keys = seals
-            .iter()
-            .any(|seal| seal["RootKeyId"] != seals[0]["RootKeyId"]);
-        seal_rows.extend(seals.iter().map(|seal| seal_row(id, seal, has_several_keys)));
+        let seals = &node.seals.seals;
+        let has_several_keys = seals.iter().any(|seal| seal.root_key_id != seals[0].root_key_id);
+        seal_rows.extend(seals.iter().map(|seal| seal_row(node.id, seal, has_several_keys)));
 
-        // The reason of a sealed node includes its other problems.
-        match node["Reason"].as_str().or(node["Problem"].as_str()) {
-            Some(reason) => notes.push(format!("node {id}: {reason}")),
-            None => notes.extend(seals.iter().filter_map(|seal| {
-                Some(format!(
-                    "node {id}: seal {} does not open: {}",
-                    seal["Name"],
-                    seal["Problem"].as_str()?
-                ))
-            })),
-        }
+        notes.extend(
+            problems(node)
+                .iter()
+                .map(|problem| format!("node {}: {problem}", node.id)),
+        );
     }
 
     let notes = notes.iter().chain(missing);
@@ -84,18 +75,68 @@ fn tables(nodes: &[Value], missing: &[String]) -> String {
     .join("\n\n")
 }
 
-fn seal_row(node_id: &Value, seal: &Value, shows_root_key: bool) -> Value {
-    let text = |member: &str| seal[member].as_str().unwrap_or_default();
-    let mut row = seal.clone();
-    row["NodeId"] = node_id.clone();
-    row["State"] = json!(match text("TestedAt").split_once('T') {
-        _ if seal["Problem"].is_string() => "FAILING".to_owned(),
-        _ if seal["Reinstated"].is_string() => "REINSTATED".to_owned(),
-        Some((date, _)) => format!("tested {date}"),
-        None => "NEVER TESTED".to_owned(),
-    });
+fn problems(node: &Node) -> Vec<String> {
+    // The reason of a sealed node includes its other problems.
+    let sealed_reason = node
+        .status
+        .not_serving_reason
+        .as_ref()
+        .filter(|_| node.seals.sealed);
+    if let Some(reason) = sealed_reason.or(node.seals.problem.as_ref()) {
+        return vec![reason.clone()];
+    }
+
+    node.seals
+        .seals
+        .iter()
+        .filter_map(|seal| {
+            Some(format!(
+                "seal \"{}\" does not open: {}",
+                seal.name,
+                seal.problem.as_ref()?
+            ))
+        })
+        .collect()
+}
+
+fn seal_row(node_id: u64, seal: &SealStatus, shows_root_key: bool) -> Value {
+    let mut row = message::of(seal);
+    row["NodeId"] = json!(node_id);
+    row["State"] = json!(state(seal));
     if shows_root_key {
-        row["Detail"] = json!(format!("root key {:.8}: {}", text("RootKeyId"), text("Detail")));
+        row["Detail"] = json!(format!("root key {:.8}: {}", seal.root_key_id, seal.detail));
     }
     row
+}
+
+fn state(seal: &SealStatus) -> String {
+    let tested_at = seal
+        .tested_at
+        .and_then(|at| jiff::Timestamp::from_second(at.seconds).ok());
+    match tested_at {
+        _ if seal.problem.is_some() => "FAILING".to_owned(),
+        _ if seal.reinstated.is_some() => "REINSTATED".to_owned(),
+        Some(time) => format!("tested {}", time.strftime("%Y-%m-%d")),
+        None => "NEVER TESTED".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SealStatus, state};
+
+    #[test]
+    fn state_of_a_seal_is_its_most_urgent_fact() {
+        let mut seal = SealStatus::default();
+        assert_eq!(state(&seal), "NEVER TESTED");
+
+        seal.tested_at.get_or_insert_default().seconds = 1_764_000_000;
+        assert_eq!(state(&seal), "tested 2025-11-24");
+
+        seal.reinstated = Some("it had been removed".to_owned());
+        assert_eq!(state(&seal), "REINSTATED");
+
+        seal.problem = Some("no token".to_owned());
+        assert_eq!(state(&seal), "FAILING");
+    }
 }
