@@ -1,6 +1,8 @@
 //! Pagination for list commands.
 
 use clap::Args;
+use kms_proto::admin::v1::{DescribeReplicationResponse, ListAdoptedKeysResponse};
+use kms_proto::kms::v1::ListKeysResponse;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -28,8 +30,24 @@ impl Page {
         self.marker.is_none()
     }
 
-    /// Fetches the selected page, or fetches all pages and concatenates their `member` arrays. `fetch`
-    /// receives a limit and a marker, and returns one response as JSON.
+    /// Fetches the selected page, or fetches all pages and merges them. `fetch` receives a limit and a marker.
+    pub(crate) async fn fetch_listing<L: Listing>(
+        &self,
+        fetch: impl AsyncFn(Option<i32>, Option<String>) -> Result<L, Failure>,
+    ) -> Result<L, Failure> {
+        let mut listing = fetch(self.limit, self.marker.clone()).await?;
+        if self.limit.is_some() || self.marker.is_some() {
+            return Ok(listing);
+        }
+
+        while let Some(marker) = listing.marker() {
+            listing.append(fetch(None, Some(marker)).await?);
+        }
+        Ok(listing)
+    }
+
+    /// Like [`Page::fetch_listing`], for a command that only prints the entries. `fetch` returns one response as
+    /// JSON, whose array `member` has them.
     pub(crate) async fn fetch(
         &self,
         member: &str,
@@ -54,6 +72,37 @@ impl Page {
     }
 }
 
+/// A response that has one page of entries.
+pub(crate) trait Listing {
+    /// The marker of the next page, if there is one.
+    fn marker(&self) -> Option<String>;
+
+    /// Adds the entries of the next page, and takes over its marker.
+    fn append(&mut self, next: Self);
+}
+
+macro_rules! listings {
+    ($($response:ident.$entries:ident,)+) => {$(
+        impl Listing for $response {
+            fn marker(&self) -> Option<String> {
+                self.next_marker.clone()
+            }
+
+            fn append(&mut self, next: Self) {
+                self.$entries.extend(next.$entries);
+                self.next_marker = next.next_marker;
+                self.truncated = next.truncated;
+            }
+        }
+    )+};
+}
+
+listings! {
+    DescribeReplicationResponse.keys,
+    ListAdoptedKeysResponse.keys,
+    ListKeysResponse.keys,
+}
+
 /// Returns the array `member` of a response, or an empty slice if it is missing.
 pub(crate) fn rows<'a>(response: &'a Value, member: &str) -> &'a [Value] {
     response[member].as_array().map_or(&[], Vec::as_slice)
@@ -65,7 +114,7 @@ mod tests {
 
     use serde_json::{Value, json};
 
-    use super::Page;
+    use super::{ListKeysResponse, Page};
     use crate::failure::Failure;
 
     async fn three_pages(marker: Option<String>) -> Result<Value, Failure> {
@@ -91,6 +140,27 @@ mod tests {
         };
         let all = block_on(page.fetch("Keys", async |_, marker| three_pages(marker).await)).unwrap();
         assert_eq!(all, json!({"Keys": [0, 1, 2], "Truncated": false}));
+    }
+
+    #[test]
+    fn merged_listing_has_all_entries_and_no_marker() {
+        let fetch = async |_, marker: Option<String>| {
+            Ok(ListKeysResponse {
+                keys: vec![Default::default()],
+                next_marker: marker.is_none().then(|| "next".to_owned()),
+                truncated: marker.is_none(),
+                ..Default::default()
+            })
+        };
+        let all = block_on(Page::ALL.fetch_listing(fetch)).unwrap();
+        assert_eq!((all.keys.len(), all.next_marker, all.truncated), (2, None, false));
+
+        let first = Page {
+            limit: Some(1),
+            marker: None,
+        };
+        let one = block_on(first.fetch_listing(fetch)).unwrap();
+        assert_eq!((one.keys.len(), one.truncated), (1, true));
     }
 
     #[test]

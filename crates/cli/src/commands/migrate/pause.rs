@@ -9,8 +9,8 @@ use super::status::adopted_keys;
 use super::{connect_to_stand_in, region_status, stand_ins};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output;
 use crate::session::{Session, TIMEOUT};
-use crate::{output, pages};
 
 /// What to pause or to resume.
 #[derive(Debug, Args)]
@@ -44,8 +44,8 @@ impl PauseTarget {
         let listing = adopted_keys(admin).await?;
         let partners = stand_ins(node);
         let mut regions = BTreeSet::new();
-        for key in pages::rows(&listing, "Keys") {
-            let arn = Vec::from_iter(key["Arn"].as_str().unwrap_or_default().split([':', '/']));
+        for key in &listing.keys {
+            let arn = Vec::from_iter(key.arn.split([':', '/']));
             if let [_, _, _, region, account, _, key_id] = arn[..]
                 && account == self.account
                 && self.key.as_deref().is_none_or(|wanted| wanted == key_id)

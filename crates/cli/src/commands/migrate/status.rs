@@ -1,16 +1,19 @@
 //! `kmsctl migrate status`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use kms_proto::admin::v1::ListAdoptedKeysRequest;
+use kms_proto::admin::v1::{AdoptedKey, FailedAttempt, ListAdoptedKeysRequest, ListAdoptedKeysResponse};
 use kms_text::count;
+use prost_types::Timestamp;
 use serde_json::{Value, json};
 
 use super::{connect_to_stand_in, region_status, stand_ins};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::json as message;
 use crate::output::{self, Column};
-use crate::pages::{Page, rows};
+use crate::pages::Page;
 use crate::session::{Session, TIMEOUT};
 
 const COLUMNS: &[Column] = &[
@@ -22,164 +25,246 @@ const COLUMNS: &[Column] = &[
     ("SERVED BY", "/Region"),
 ];
 
+/// What a region and its stand-ins have recorded about the previous KMS.
+struct Report {
+    region: String,
+    /// The accounts for which the responding node reads through.
+    previous_kms: Vec<String>,
+    own: ListAdoptedKeysResponse,
+    stand_ins: Vec<(String, Result<ListAdoptedKeysResponse, Failure>)>,
+}
+
+/// A caller's last read, or its last failed attempt, in one region.
+struct Attempt<'a> {
+    time: Option<Timestamp>,
+    has_failed: bool,
+    principal: &'a str,
+    /// `None` if the caller named no key.
+    key: Option<&'a AdoptedKey>,
+    region: &'a str,
+}
+
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let admin = session.admin(TIMEOUT)?;
     let node = region_status(&admin).await?;
-    let mut report = adopted_keys(&admin).await?;
+    let own = adopted_keys(&admin).await?;
 
     let mut at_stand_ins = Vec::new();
     for name in stand_ins(&node) {
         let query = async { adopted_keys(&connect_to_stand_in(session, &node, name).await?).await };
-        let mut listing = match Box::pin(query).await {
-            Ok(listing) => served_by(name, &report, &listing),
-            Err(failure) => json!({ "Error": failure.to_string() }),
-        };
-        listing["Region"] = json!(name);
-        at_stand_ins.push(listing);
+        let listing = Box::pin(query)
+            .await
+            .map(|listing| served_by(name, &own, listing));
+        at_stand_ins.push((name.clone(), listing));
     }
 
-    report["Region"] = json!(node.region);
-    report["StandIns"] = at_stand_ins.into();
-    report["PreviousKms"] = json!(node.health.unwrap_or_default().previous_kms);
-    output::print(session.format(), &report, || describe(&report))
+    let report = Report {
+        region: node.region,
+        previous_kms: node.health.unwrap_or_default().previous_kms,
+        own,
+        stand_ins: at_stand_ins,
+    };
+    output::print(session.format(), &report.to_json(), || report.to_text())
 }
 
-pub(super) async fn adopted_keys(admin: &Connection) -> Result<Value, Failure> {
-    let fetch = async |limit, marker| {
-        let request = ListAdoptedKeysRequest { limit, marker };
-        Ok(crate::json::of(&admin.call(request).await?))
-    };
-    Page::ALL.fetch("Keys", fetch).await
+pub(super) async fn adopted_keys(admin: &Connection) -> Result<ListAdoptedKeysResponse, Failure> {
+    Page::ALL
+        .fetch_listing(async |limit, marker| admin.call(ListAdoptedKeysRequest { limit, marker }).await)
+        .await
 }
 
 /// Returns the part of a stand-in's `listing` that may concern the region whose listing is `own`, or a retired one.
-fn served_by(stand_in: &str, own: &Value, listing: &Value) -> Value {
-    let own_ids = BTreeSet::from_iter(rows(own, "Keys").iter().map(key_id));
-    let keys = rows(listing, "Keys")
-        .iter()
-        .filter(|key| own_ids.contains(key_id(key)));
-    let accounts = rows(listing, "Accounts")
-        .iter()
-        .filter(|account| account["Region"] != stand_in);
-    json!({
-        "Keys": Vec::from_iter(keys),
-        "Accounts": Vec::from_iter(accounts),
-        "RecordsFailedAttempts": listing["RecordsFailedAttempts"],
-    })
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+fn served_by(
+    stand_in: &str,
+    own: &ListAdoptedKeysResponse,
+    mut listing: ListAdoptedKeysResponse,
+) -> ListAdoptedKeysResponse {
+    let own_ids = BTreeSet::from_iter(own.keys.iter().map(key_id));
+    listing.keys.retain(|key| own_ids.contains(key_id(key)));
+    listing.accounts.retain(|account| account.region != stand_in);
+    listing
 }
 
 /// The replicas of a multi-Region key share this part of their ARNs.
-fn key_id(key: &Value) -> &str {
-    text(&key["Arn"]).rsplit('/').next().unwrap_or_default()
+fn key_id(key: &AdoptedKey) -> &str {
+    key.arn.rsplit('/').next().unwrap_or_default()
 }
 
-fn describe(report: &Value) -> String {
-    let listings = Vec::from_iter([report].into_iter().chain(rows(report, "StandIns")));
-    let mut attempts = Vec::from_iter(listings.iter().copied().flat_map(attempts_in));
-    attempts.sort_by_cached_key(|row| std::cmp::Reverse(row["Time"].to_string()));
-
-    let configured = Vec::from_iter(rows(report, "PreviousKms").iter().map(text));
-    let mut lines = vec![if configured.is_empty() {
-        "Reading through is off.".to_owned()
-    } else {
-        format!(
-            "Reading through is configured for account {}.",
-            configured.join(", ")
-        )
-    }];
-    lines.extend(listings.iter().copied().flat_map(pauses_in));
-
-    let (identified, unidentified): (Vec<_>, Vec<_>) =
-        attempts.iter().partition(|row| row["Arn"].is_string());
-    let needed = BTreeSet::from_iter(identified.into_iter().map(key_id));
-    lines.push(format!(
-        "Callers have needed the previous KMS for {} of {}. Data that nobody has read may need it too.",
-        needed.len(),
-        count(rows(report, "Keys").len(), "adopted key")
-    ));
-    if !unidentified.is_empty() {
-        lines.push(
-            "Attempts that named no key have failed, so their callers may need any of the keys.".to_owned(),
-        );
-    }
-
-    lines.extend(listings.iter().copied().filter_map(gap_in));
-    lines.extend(key_remarks(rows(report, "Keys")));
-    if !attempts.is_empty() {
-        lines.extend([String::new(), output::list(&attempts, COLUMNS)]);
-    }
-    lines.join("\n")
+fn time_text(time: Timestamp) -> String {
+    message::time(time.seconds, time.nanos)
 }
 
-/// Returns a row of the table for each read and each failed attempt that one region has recorded.
-fn attempts_in(listing: &Value) -> Vec<Value> {
-    let mut attempts = Vec::new();
-    for key_or_account in rows(listing, "Keys").iter().chain(rows(listing, "Accounts")) {
-        for (member, time, result) in [
-            ("Readers", "LastReadAt", "read"),
-            ("FailedAttempts", "LastFailedAt", "failed"),
-        ] {
-            attempts.extend(rows(key_or_account, member).iter().map(|caller| {
-                json!({
-                    "Time": caller[time],
-                    "Result": result,
-                    "Principal": caller["Principal"],
-                    "Arn": key_or_account["Arn"],
-                    "Aliases": key_or_account["Aliases"],
-                    "Region": listing["Region"],
-                })
-            }));
+impl Report {
+    fn to_json(&self) -> Value {
+        let stand_ins = self.stand_ins.iter().map(|(region, listing)| match listing {
+            Ok(listing) => json!({
+                "Region": region,
+                "Keys": Vec::from_iter(listing.keys.iter().map(message::of)),
+                "Accounts": Vec::from_iter(listing.accounts.iter().map(message::of)),
+                "RecordsFailedAttempts": listing.records_failed_attempts,
+            }),
+            Err(failure) => json!({ "Region": region, "Error": failure.to_string() }),
+        });
+
+        let mut value = message::of(&self.own);
+        value["Region"] = json!(self.region);
+        value["StandIns"] = stand_ins.collect();
+        value["PreviousKms"] = json!(self.previous_kms);
+        value
+    }
+
+    /// The name and response of the region itself, and then those of its stand-ins.
+    fn listings(&self) -> impl Iterator<Item = (&str, Result<&ListAdoptedKeysResponse, &Failure>)> {
+        let stand_ins = self
+            .stand_ins
+            .iter()
+            .map(|(region, listing)| (region.as_str(), listing.as_ref()));
+        [(self.region.as_str(), Ok(&self.own))]
+            .into_iter()
+            .chain(stand_ins)
+    }
+
+    fn to_text(&self) -> String {
+        let mut lines = vec![if self.previous_kms.is_empty() {
+            "Reading through is off.".to_owned()
+        } else {
+            format!(
+                "Reading through is configured for account {}.",
+                self.previous_kms.join(", ")
+            )
+        }];
+
+        let mut attempts = Vec::new();
+        for (region, listing) in self.listings() {
+            if let Ok(listing) = listing {
+                lines.extend(pauses_in(region, listing));
+                attempts.extend(attempts_in(region, listing));
+            }
         }
+        attempts.sort_by_key(|attempt| Reverse(attempt.time.map(|time| (time.seconds, time.nanos))));
+
+        let needed = BTreeSet::from_iter(attempts.iter().filter_map(|attempt| attempt.key).map(key_id));
+        lines.push(format!(
+            "Callers have needed the previous KMS for {} of {}. Data that nobody has read may need it too.",
+            needed.len(),
+            count(self.own.keys.len(), "adopted key")
+        ));
+        if attempts.iter().any(|attempt| attempt.key.is_none()) {
+            lines.push(
+                "Attempts that named no key have failed, so their callers may need any of the keys."
+                    .to_owned(),
+            );
+        }
+
+        lines.extend(
+            self.listings()
+                .filter_map(|(region, listing)| gap_in(region, listing)),
+        );
+        lines.extend(key_remarks(&self.own.keys));
+        if !attempts.is_empty() {
+            let rows = Vec::from_iter(attempts.iter().map(Attempt::to_row));
+            lines.extend([String::new(), output::list(&rows, COLUMNS)]);
+        }
+        lines.join("\n")
+    }
+}
+
+impl<'a> Attempt<'a> {
+    fn failed(caller: &'a FailedAttempt, key: Option<&'a AdoptedKey>, region: &'a str) -> Self {
+        Self {
+            time: caller.last_failed_at,
+            has_failed: true,
+            principal: &caller.principal,
+            key,
+            region,
+        }
+    }
+
+    fn to_row(&self) -> Value {
+        json!({
+            "Time": self.time.map(time_text),
+            "Result": if self.has_failed { "failed" } else { "read" },
+            "Principal": self.principal,
+            "Arn": self.key.map(|key| &key.arn),
+            "Aliases": self.key.map(|key| &key.aliases),
+            "Region": self.region,
+        })
+    }
+}
+
+/// Returns each read and each failed attempt that one region has recorded.
+fn attempts_in<'a>(region: &'a str, listing: &'a ListAdoptedKeysResponse) -> Vec<Attempt<'a>> {
+    let mut attempts = Vec::new();
+    for key in &listing.keys {
+        attempts.extend(key.readers.iter().map(|caller| Attempt {
+            time: caller.last_read_at,
+            has_failed: false,
+            principal: &caller.principal,
+            key: Some(key),
+            region,
+        }));
+        for caller in &key.failed_attempts {
+            attempts.push(Attempt::failed(caller, Some(key), region));
+        }
+    }
+
+    for caller in listing
+        .accounts
+        .iter()
+        .flat_map(|account| &account.failed_attempts)
+    {
+        attempts.push(Attempt::failed(caller, None, region));
     }
     attempts
 }
 
-fn pauses_in(listing: &Value) -> Vec<String> {
-    let pause = |row: &Value| {
-        let since = row["PausedAt"].as_str()?;
-        let target = match row["Arn"].as_str() {
-            Some(arn) => arn.to_owned(),
-            None => format!("account {} of {}", text(&row["AccountId"]), text(&row["Region"])),
-        };
-        Some(format!(
-            "It has been paused in {} since {since} for {target}.",
-            text(&listing["Region"])
+fn pauses_in(region: &str, listing: &ListAdoptedKeysResponse) -> Vec<String> {
+    let accounts = listing.accounts.iter().filter_map(|account| {
+        Some((
+            account.paused_at?,
+            format!("account {} of {}", account.account_id, account.region),
         ))
-    };
-    let accounts = rows(listing, "Accounts").iter();
-    accounts.chain(rows(listing, "Keys")).filter_map(pause).collect()
+    });
+    let keys = listing
+        .keys
+        .iter()
+        .filter_map(|key| Some((key.paused_at?, key.arn.clone())));
+
+    accounts
+        .chain(keys)
+        .map(|(since, target)| {
+            format!(
+                "It has been paused in {region} since {} for {target}.",
+                time_text(since)
+            )
+        })
+        .collect()
 }
 
 /// Says why the table may lack callers of a region.
-fn gap_in(listing: &Value) -> Option<String> {
-    let region = text(&listing["Region"]);
-    if let Some(error) = listing["Error"].as_str() {
-        return Some(format!(
-            "Warning: the callers that the stand-in {region} has served are missing: {error}"
-        ));
+fn gap_in(region: &str, listing: Result<&ListAdoptedKeysResponse, &Failure>) -> Option<String> {
+    match listing {
+        Err(failure) => Some(format!(
+            "Warning: the callers that the stand-in {region} has served are missing: {failure}"
+        )),
+        Ok(listing) => (!listing.records_failed_attempts)
+            .then(|| format!("Warning: {region} records no failed attempts until it has feature level 14.")),
     }
-    (listing["RecordsFailedAttempts"] != true)
-        .then(|| format!("Warning: {region} records no failed attempts until it has feature level 14."))
 }
 
-fn key_remarks(keys: &[Value]) -> Vec<String> {
+fn key_remarks(keys: &[AdoptedKey]) -> Vec<String> {
     let mut remarks = Vec::new();
     for key in keys {
-        let arn = text(&key["Arn"]);
-        if key["State"] == "AwaitingAdoption" {
-            remarks.push(format!("{arn} awaits this region's plan."));
-        } else if key["PreviousKmsAccess"] == "Refused" {
-            remarks.push(format!("The previous KMS refuses {arn}."));
+        if key.state == "AwaitingAdoption" {
+            remarks.push(format!("{} awaits this region's plan.", key.arn));
+        } else if key.previous_kms_access() == "Refused" {
+            remarks.push(format!("The previous KMS refuses {}.", key.arn));
         }
     }
 
     let unchecked = keys
         .iter()
-        .filter(|key| key["PreviousKmsAccess"] == "Unchecked")
+        .filter(|key| key.previous_kms_access() == "Unchecked")
         .count();
     if unchecked > 0 {
         remarks.push(format!(
@@ -188,4 +273,75 @@ fn key_remarks(keys: &[Value]) -> Vec<String> {
         ));
     }
     remarks
+}
+
+#[cfg(test)]
+mod tests {
+    use kms_proto::admin::v1::{PreviousKmsReader, ReadThroughAccount};
+
+    use super::*;
+
+    fn at(seconds: i64) -> Option<Timestamp> {
+        Some(Timestamp { seconds, nanos: 0 })
+    }
+
+    /// A listing in which `app` has read each of the keys.
+    fn listing(arns: &[&str], read_at_s: i64) -> ListAdoptedKeysResponse {
+        let key = |arn: &&str| AdoptedKey {
+            arn: (*arn).to_owned(),
+            readers: vec![PreviousKmsReader {
+                principal: "app".to_owned(),
+                last_read_at: at(read_at_s),
+            }],
+            ..Default::default()
+        };
+        ListAdoptedKeysResponse {
+            keys: arns.iter().map(key).collect(),
+            records_failed_attempts: true,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn report_merges_the_stand_ins_with_the_newest_attempt_first() {
+        let mut own = listing(&["us/mrk-1"], 60);
+        own.accounts.push(ReadThroughAccount {
+            account_id: "1".to_owned(),
+            region: "us".to_owned(),
+            paused_at: at(0),
+            failed_attempts: vec![FailedAttempt {
+                principal: "job".to_owned(),
+                last_failed_at: at(120),
+            }],
+        });
+        let served = served_by("eu", &own, listing(&["eu/mrk-1", "eu/local"], 180));
+        let report = Report {
+            region: "us".to_owned(),
+            previous_kms: vec!["1 in us".to_owned()],
+            own,
+            stand_ins: vec![
+                ("eu".to_owned(), Ok(served)),
+                ("ap".to_owned(), Err(Failure::Usage("no context".to_owned()))),
+            ],
+        };
+
+        assert_eq!(
+            report.to_text(),
+            "\
+Reading through is configured for account 1 in us.
+It has been paused in us since 1970-01-01T00:00:00.000Z for account 1 of us.
+Callers have needed the previous KMS for 1 of 1 adopted key. Data that nobody has read may need it too.
+Attempts that named no key have failed, so their callers may need any of the keys.
+Warning: the callers that the stand-in ap has served are missing: no context
+
+LAST ATTEMPT              RESULT  CALLER  KEY       ALIASES  SERVED BY
+1970-01-01T00:03:00.000Z  read    app     eu/mrk-1  -        eu
+1970-01-01T00:02:00.000Z  failed  job     -         -        us
+1970-01-01T00:01:00.000Z  read    app     us/mrk-1  -        us"
+        );
+
+        let stand_ins = &report.to_json()["StandIns"];
+        assert_eq!(stand_ins[0]["Keys"][0]["Arn"], "eu/mrk-1");
+        assert_eq!(stand_ins[1], json!({ "Region": "ap", "Error": "no context" }));
+    }
 }
