@@ -64,6 +64,8 @@ struct Run<'a> {
     arguments: &'a Renew,
     signer: Signer<'a>,
     rows: Vec<Value>,
+    /// The number of renewed certificates among the rows.
+    renewed: usize,
     errors: Vec<String>,
     /// The renewed personal certificates.
     to_send: Vec<String>,
@@ -94,6 +96,7 @@ impl Renew {
                 keeps_copies: self.out.is_some(),
             },
             rows: Vec::new(),
+            renewed: 0,
             errors: Vec::new(),
             to_send: Vec::new(),
         };
@@ -210,15 +213,14 @@ impl Run<'_> {
     }
 
     fn print(&self, format: Format) -> Result<(), Failure> {
-        let renewed = self.rows.iter().filter(|row| row["Result"] == "renewed").count();
         let value = json!({
-            "Certificates": self.rows, "Renewed": renewed, "FilesToSend": self.to_send, "Errors": self.errors,
+            "Certificates": self.rows, "Renewed": self.renewed, "FilesToSend": self.to_send, "Errors": self.errors,
         });
         output::print(format, &value, || {
             let mut text = format!(
                 "{}\n\nRenewed {}.",
                 output::list(&self.rows, COLUMNS),
-                count(renewed, "certificate")
+                count(self.renewed, "certificate")
             );
             if !self.to_send.is_empty() {
                 text += &format!(
@@ -270,6 +272,7 @@ impl Run<'_> {
         let mut value = row(&profile.holder, kind, newest.expires_at_s);
         value["Result"] = json!(result);
         self.rows.push(value);
+        self.renewed += usize::from(matches!(renewal, Renewal::Renewed(_)));
         Ok(())
     }
 }

@@ -292,22 +292,26 @@ async fn replicate_to_all(
 
 async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failure> {
     let connection = session.kms()?;
-    let mut response = page
-        .fetch("Keys", async |limit, marker| {
+    let listing = page
+        .fetch_listing(async |limit, marker| {
             let request = ListKeysRequest {
                 limit,
                 marker,
                 ..Default::default()
             };
-            Ok(json::of(&connection.call(request).await?))
+            connection.call(request).await
         })
         .await?;
+
+    let mut response = json::of(&listing);
     if details {
-        for key in response["Keys"].as_array_mut().into_iter().flatten() {
-            let key_id = key["KeyId"].as_str().unwrap_or_default().to_owned();
-            *key = json::of(&describe(&connection, &key_id).await?);
+        let mut described = Vec::new();
+        for key in &listing.keys {
+            described.push(json::of(&describe(&connection, &key.key_id).await?));
         }
+        response["Keys"] = described.into();
     }
+
     let columns = if details { DETAILED_LIST } else { LIST };
     output::print(session.format(), &response, || {
         output::list(pages::rows(&response, "Keys"), columns)

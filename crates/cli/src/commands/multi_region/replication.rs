@@ -2,7 +2,8 @@
 
 use clap::Subcommand;
 use kms_proto::admin::v1::{
-    AbandonReplicasRequest, DescribeReplicationRequest, ExcludeReplicasRequest, RemakeReplicasRequest,
+    AbandonReplicasRequest, DescribeReplicationRequest, Epoch, ExcludeReplicasRequest, KeyReplication,
+    PeerKeyReplication, RemakeReplicasRequest,
 };
 use kms_text::count;
 use serde_json::{Value, json};
@@ -206,25 +207,23 @@ impl ReplicationCommand {
     ) -> Result<(), Failure> {
         let connection = connect_to_leader(session).await?;
         let response = page
-            .fetch("Keys", async |limit, marker| {
+            .fetch_listing(async |limit, marker| {
                 let request = DescribeReplicationRequest {
                     key_id: key.cloned(),
                     limit,
                     marker,
                 };
-                Ok(message::of(&connection.call(request).await?))
+                connection.call(request).await
             })
             .await?;
-        output::print(session.format(), &response, || {
-            let peers = output::list(pages::rows(&response, "Peers"), PEERS);
-            let keys = key_table(&response, verbose);
-            let note = if response["FromLeader"] == true {
-                ""
-            } else {
-                NOT_THE_LEADER
-            };
-            let resolution = match response["NewestResolution"].as_u64() {
-                Some(newest @ 1..) if verbose => format!("\n\nnewest resolution: {newest}"),
+
+        let value = message::of(&response);
+        output::print(session.format(), &value, || {
+            let peers = output::list(pages::rows(&value, "Peers"), PEERS);
+            let keys = key_table(&response.keys, verbose);
+            let note = if response.from_leader { "" } else { NOT_THE_LEADER };
+            let resolution = match response.newest_resolution {
+                newest @ 1.. if verbose => format!("\n\nnewest resolution: {newest}"),
                 _ => String::new(),
             };
             format!("{note}{peers}\n\n{keys}{resolution}")
@@ -243,78 +242,91 @@ pub(crate) fn with_refusals(done: String, response: &Value) -> String {
     }
 }
 
-fn key_table(response: &Value, verbose: bool) -> String {
+fn key_table(keys: &[KeyReplication], verbose: bool) -> String {
     let columns = [KEYS, if verbose { KEY_COUNTERS } else { &[] }].concat();
-    output::list(&key_rows(response), &columns)
+    output::list(&key_rows(keys), &columns)
 }
 
 /// Returns one row for each key and peer, and one row for each key without peers.
-fn key_rows(response: &Value) -> Vec<Value> {
+fn key_rows(keys: &[KeyReplication]) -> Vec<Value> {
     let mut rows = Vec::new();
-    for key in pages::rows(response, "Keys") {
-        let peers = pages::rows(key, "Peers");
-        let none = [Value::Null];
-        for peer in if peers.is_empty() { &none } else { peers } {
-            rows.push(json!({
-                "Key": key,
-                "Peer": peer,
-                "Epoch": epoch(&key["Epoch"]),
-                "AcknowledgedEpoch": epoch(&peer["AcknowledgedEpoch"]),
-                "Rotation": rotation(key),
-                "Phase": phase(peer),
-            }));
+    for key in keys {
+        if key.peers.is_empty() {
+            rows.push(key_row(key, None));
         }
+        rows.extend(key.peers.iter().map(|peer| key_row(key, Some(peer))));
     }
     rows
 }
 
-/// Formats an epoch as `counter@region`.
-fn epoch(epoch: &Value) -> Option<String> {
-    Some(format!(
-        "{}@{}",
-        epoch["Counter"].as_u64()?,
-        epoch["Region"].as_str()?
-    ))
-}
-
-/// Formats the key's replication phase for a peer, and whether the replica is excluded from rotations.
-fn phase(peer: &Value) -> Option<String> {
-    let phase = peer["Phase"].as_str()?;
-    Some(if peer["Excluded"] == true {
-        format!("{phase}, excluded")
-    } else {
-        phase.to_owned()
+fn key_row(key: &KeyReplication, peer: Option<&PeerKeyReplication>) -> Value {
+    json!({
+        "Key": message::of(key),
+        "Peer": peer.map(message::of),
+        "Epoch": key.epoch.as_ref().map(epoch),
+        "AcknowledgedEpoch": peer.and_then(|peer| peer.acknowledged_epoch.as_ref()).map(epoch),
+        "Rotation": rotation(key),
+        "Phase": peer.map(phase),
     })
 }
 
-/// Names the regions that a pending rotation waits for. Returns `None` if no rotation is pending.
-fn rotation(key: &Value) -> Option<String> {
-    if key["RotationPending"] != true {
-        return None;
+/// Formats an epoch as `counter@region`.
+fn epoch(epoch: &Epoch) -> String {
+    format!("{}@{}", epoch.counter, epoch.region)
+}
+
+/// Formats the key's replication phase for a peer, and whether the replica is excluded from rotations.
+fn phase(peer: &PeerKeyReplication) -> String {
+    if peer.excluded {
+        format!("{}, excluded", peer.phase)
+    } else {
+        peer.phase.clone()
     }
-    let blockers: Vec<&str> = pages::rows(key, "RotationBlockedBy")
-        .iter()
-        .filter_map(Value::as_str)
-        .collect();
-    Some(format!("pending {}", blockers.join(",")))
+}
+
+/// Names the regions that a pending rotation waits for. Returns `None` if no rotation is pending.
+fn rotation(key: &KeyReplication) -> Option<String> {
+    key.rotation_pending
+        .then(|| format!("pending {}", key.rotation_blocked_by.join(",")))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
-    use super::key_table;
+    use super::{Epoch, KeyReplication, PeerKeyReplication, key_table};
 
     #[test]
     fn a_key_has_a_row_for_each_peer_and_one_if_it_has_none() {
-        let response = json!({"Keys": [
-            {"KeyId": "mrk-1", "Role": "PRIMARY", "SharedRevision": 4, "RotationPending": true,
-             "RotationBlockedBy": ["eu-west-1"], "Epoch": {"Counter": 2, "Region": "us-east-1"},
-             "Peers": [{"Region": "ap-southeast-1", "Phase": "Updating", "Excluded": true}, {"Region": "eu-west-1", "LagMs": 1500}]},
-            {"KeyId": "mrk-2", "Role": "REPLICA", "Peers": []},
-        ]});
-        assert!(!key_table(&response, false).contains("EPOCH"));
-        let table = key_table(&response, true);
+        let excluded = PeerKeyReplication {
+            region: "ap-southeast-1".to_owned(),
+            phase: "Updating".to_owned(),
+            excluded: true,
+            ..Default::default()
+        };
+        let lagging = PeerKeyReplication {
+            region: "eu-west-1".to_owned(),
+            lag_ms: 1500,
+            ..Default::default()
+        };
+        let primary = KeyReplication {
+            key_id: "mrk-1".to_owned(),
+            rotation_pending: true,
+            rotation_blocked_by: vec!["eu-west-1".to_owned()],
+            epoch: Some(Epoch {
+                counter: 2,
+                region: "us-east-1".to_owned(),
+                ..Default::default()
+            }),
+            peers: vec![excluded, lagging],
+            ..Default::default()
+        };
+        let replica = KeyReplication {
+            key_id: "mrk-2".to_owned(),
+            ..Default::default()
+        };
+        let keys = [primary, replica];
+
+        assert!(!key_table(&keys, false).contains("EPOCH"));
+        let table = key_table(&keys, true);
         let lines: Vec<&str> = table.lines().collect();
         assert_eq!(lines.len(), 4, "{table}");
         assert!(

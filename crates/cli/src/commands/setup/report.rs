@@ -29,6 +29,7 @@ pub(super) enum Step {
 pub(super) struct Report {
     format: Format,
     steps: Vec<Value>,
+    has_changes: bool,
     warnings: Vec<String>,
 }
 
@@ -37,12 +38,14 @@ impl Report {
         Self {
             format,
             steps: Vec::new(),
+            has_changes: false,
             warnings,
         }
     }
 
     /// Reports a step that changed something.
     pub(super) fn done(&mut self, step: Step, message: &str) -> Result<(), Failure> {
+        self.has_changes = true;
         self.add(step, "Done", message)
     }
 
@@ -52,8 +55,8 @@ impl Report {
     }
 
     /// Returns whether any step has changed something.
-    pub(super) fn has_changes(&self) -> bool {
-        self.steps.iter().any(|step| step["Status"] == "Done")
+    pub(super) const fn has_changes(&self) -> bool {
+        self.has_changes
     }
 
     pub(super) fn warn(&mut self, warning: String) {
