@@ -153,9 +153,9 @@ impl AdminCall {
 
         let peers = Vec::from_iter(state.sites());
         for peer in peers {
-            let known = self.replication.keys_known_to(peer, &new).await.ok_or_else(|| {
+            let known = self.replication.keys_known_to(peer, &new).await.map_err(|error| {
                 OperationError::Unavailable(format!(
-                    "cannot check that {} has no keys with these ids, because it does not respond",
+                    "cannot check that {} has no keys with these ids, because it does not respond ({error})",
                     peer.name
                 ))
             })?;

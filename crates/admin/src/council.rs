@@ -141,7 +141,7 @@ impl AdminCall {
         glass: &BreakGlass,
     ) -> Result<(), CouncilError> {
         let mut regions = current_members(state)?.iter().map(|member| &member.region);
-        let reachable = regions.find(|region| state.is_lost(region) && self.is_reachable(region));
+        let reachable = regions.find(|region| state.is_lost(region) && self.is_running(region));
         if let (Some(reachable), BreakGlass::Approved(_)) = (reachable, glass) {
             return refuse(format!(
                 "{reachable} would also be dismissed, but it is reachable: resolve the split brain first \

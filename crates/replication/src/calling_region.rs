@@ -25,5 +25,9 @@ pub(crate) fn pinned_region(state: &State, identity: &CallingRegion) -> Result<A
         .peer(&identity.region)
         .filter(|peer| peer.issuing_ca_spki_sha256 == identity.issuing_ca_spki_sha256)
         .cloned()
-        .ok_or_else(|| Status::permission_denied("this region is not paired with the caller's region"))
+        .ok_or_else(not_paired)
+}
+
+pub(crate) fn not_paired() -> Status {
+    Status::permission_denied("this region is not paired with the caller's region")
 }

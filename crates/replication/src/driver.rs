@@ -21,9 +21,11 @@ mod kmip_search;
 mod known_keys;
 mod lag;
 mod partners;
-mod peer_aliases;
+pub(crate) mod peer_aliases;
+mod peer_levels;
 mod peer_task;
 mod protection;
+pub(crate) mod questions;
 mod revocation_lists;
 mod schedule;
 mod sending;
@@ -38,8 +40,9 @@ use kms_domain::State;
 use kms_domain::model::endpoints::distinct_endpoints;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
-use kms_domain::model::rows::PeerRegion;
+use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_proto::floor::is_below_floor;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -47,7 +50,9 @@ use tokio_util::sync::CancellationToken;
 pub use board::{Failure, PeerStatus};
 pub(crate) use connection::{call_any, call_with_timeout, client};
 pub use council::CouncilError;
+pub(crate) use heartbeat::problem_with;
 pub use heartbeat::{HeartbeatResponse, PeerHeartbeat};
+pub(crate) use peer_levels::served_level;
 pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {
@@ -56,6 +61,7 @@ pub(crate) use {
     schedule::{RecordResult, Schedule, Version},
 };
 
+use crate::ReplicationError;
 use crate::dial::DialRegion;
 use crate::forwarding::ForwardingClient;
 use crate::key_ring::KeyRing;
@@ -66,6 +72,7 @@ use crate::witness::Witness;
 use board::StatusBoard;
 use heartbeat::Heartbeats;
 use partners::Partners;
+use peer_levels::PeerLevels;
 use peer_task::PeerTask;
 
 /// How often the driver checks for changes of leadership and of the paired regions.
@@ -102,6 +109,7 @@ pub(crate) struct Shared {
     witness: Option<Arc<dyn Witness>>,
     board: StatusBoard,
     pub(crate) heartbeats: Heartbeats,
+    levels: PeerLevels,
     pub(crate) dismissal_reporters: DismissalReporters,
     partners: Partners,
     pub(crate) forwarding_clients: Mutex<BTreeMap<RegionName, ForwardingClient>>,
@@ -115,6 +123,14 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    fn own_region(&self) -> Result<Arc<Region>, ReplicationError> {
+        self.region
+            .state()
+            .region()
+            .cloned()
+            .ok_or_else(|| ReplicationError::Region("it has not been bootstrapped".to_owned()))
+    }
+
     /// Returns a peer's endpoints in the order in which to try them: the one that answered the last heartbeat,
     /// those that the peer published, and those that an operator pinned.
     pub(crate) fn endpoints_of(&self, peer: &PeerRegion) -> Vec<String> {
@@ -144,7 +160,7 @@ pub struct Handle {
 }
 
 /// Starts the driver. Every node should run one: it always sends heartbeats, and ships records only while the
-/// node leads.
+/// node leads. Nothing runs before the node's state has a region at or above the floor.
 pub fn start(options: Options) -> Handle {
     let Options {
         region,
@@ -166,6 +182,7 @@ pub fn start(options: Options) -> Handle {
         witness,
         board: StatusBoard::default(),
         heartbeats: Heartbeats::default(),
+        levels: PeerLevels::default(),
         dismissal_reporters: DismissalReporters::default(),
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
         kmip_searches: Semaphore::new(kmip_search::SEARCHES_AT_ONCE_MAX),
@@ -188,7 +205,13 @@ pub fn start(options: Options) -> Handle {
         .clone()
         .run_until_cancelled_owned(peer_aliases::maintain(Arc::clone(&shared)));
 
+    let floor = cancel
+        .clone()
+        .run_until_cancelled_owned(reach_floor(Arc::clone(&shared)));
     let supervisor = tokio::spawn(async {
+        if floor.await.is_none() {
+            return;
+        }
         tokio::join!(
             shipping, heartbeats, council, losses, blocks, endpoints, protection, aliases
         );
@@ -197,6 +220,17 @@ pub fn start(options: Options) -> Handle {
         shared,
         cancel,
         supervisor: Arc::new(Mutex::new(Some(supervisor))),
+    }
+}
+
+/// Waits until the state has a region at a served level. It starts empty, and may pass through old levels while the
+/// node replays its log. A level never decreases.
+async fn reach_floor(shared: Arc<Shared>) {
+    while !shared
+        .own_region()
+        .is_ok_and(|own| !is_below_floor(own.feature_level))
+    {
+        tokio::time::sleep(LEADERSHIP_INTERVAL).await;
     }
 }
 
@@ -234,15 +268,15 @@ impl Handle {
         self.shared.heartbeats.is_rolled_back(peer)
     }
 
-    /// Returns a paired region's feature level, once it has responded to this node.
+    /// Returns a paired region's feature level, once it has responded to this node. It may be below the floor.
     pub fn feature_level(&self, region: &RegionName) -> Option<u32> {
-        self.heartbeat(region)?.feature_level()
+        self.heartbeat(region)?.feature_level
     }
 
     /// Whether a paired region has responded to this node since it started, at a level that this release serves.
     pub fn has_responded(&self, region: &RegionName) -> bool {
         self.feature_level(region)
-            .is_some_and(|level| !kms_proto::floor::is_below_floor(level))
+            .is_some_and(|level| !is_below_floor(level))
     }
 
     /// Returns the last failure to ship one key. Refusals by the peer are recorded in the state instead.

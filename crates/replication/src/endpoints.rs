@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature};
-use kms_domain::feature_level::PUBLISHED_ENDPOINTS_LEVEL;
 use kms_domain::model::endpoints::{
     PUBLISHED_ENDPOINTS_MAX, PublishedEndpoints, distinct_endpoints, is_publishable,
 };
@@ -68,9 +67,7 @@ pub(crate) async fn maintain(shared: Arc<Shared>, cancel: CancellationToken) {
 
 /// A region that was rolled back publishes nothing, because its membership is out of date.
 fn may_publish(state: &State) -> bool {
-    state.has_level(PUBLISHED_ENDPOINTS_LEVEL)
-        && state.peers().next().is_some()
-        && state.fence_reason() != Some(FenceReason::NewIncarnation)
+    state.peers().next().is_some() && state.fence_reason() != Some(FenceReason::NewIncarnation)
 }
 
 async fn publish_if_changed(shared: &Shared) -> Result<(), ReplicationError> {
@@ -128,7 +125,7 @@ pub(crate) fn signed_own(state: &State, key_ring: &dyn KeyRing) -> Option<pb::Si
     })
 }
 
-/// Returns the list in a peer's heartbeat, or `None` if this region does not need it or cannot store it yet.
+/// Returns the list in a peer's heartbeat, or `None` if this region does not need it.
 ///
 /// # Errors
 /// If the list is malformed, or the peer's pinned incarnation did not sign it.
@@ -141,8 +138,7 @@ pub(crate) fn newer_of_peer(
         return Ok(None);
     };
     let stored = state.published_endpoints(&peer.name);
-    if !state.has_level(PUBLISHED_ENDPOINTS_LEVEL)
-        || peer.pinned_only
+    if peer.pinned_only
         || heartbeat.incarnation != peer.incarnation.0
         || stored.is_some_and(|stored| stored.version >= signed.version)
     {

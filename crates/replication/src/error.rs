@@ -1,6 +1,9 @@
 //! Errors of replication. A peer's refusal of a record is not one of them: it is a regular outcome in a
 //! receipt.
 
+use kms_domain::vocabulary::RegionName;
+use kms_proto::floor::{OLDEST_SERVED_LEVEL, upgrade_step};
+
 /// Why a call between regions, or a shipment in it, failed. The text is shown to operators and never contains
 /// a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -21,6 +24,24 @@ pub enum ReplicationError {
     /// are put back.
     #[error("the peer region was rolled back to old copies of its disks, so replication to it is paused")]
     RolledBack,
+    /// The peer region's feature level is below the floor, so only heartbeats pass between the two regions.
+    #[error(
+        "{region} is at feature level {level}, but this release works only with regions from level \
+         {OLDEST_SERVED_LEVEL}: {}",
+        upgrade_step(.region.as_str())
+    )]
+    TooOld {
+        /// The peer region.
+        region: RegionName,
+        /// The level that it last reported.
+        level: u32,
+    },
+    /// The peer region does not answer a question, because its state may be incomplete.
+    #[error("the peer region is fenced")]
+    Fenced,
+    /// The peer region does not work with this incarnation of this region.
+    #[error("the peer region refuses: {0}")]
+    Refused(String),
     /// A read or a proposal in this region failed or timed out.
     #[error("a read or write in this region failed: {0}")]
     Region(String),

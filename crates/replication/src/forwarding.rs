@@ -15,10 +15,9 @@ use tonic::transport::Channel;
 use tonic::{ConnectError, Status};
 
 use crate::ReplicationError;
-use crate::driver::{Handle, call_with_timeout, client};
+use crate::driver::{Handle, call_with_timeout, client, served_level};
 use crate::frame::Route;
 use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
-use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Time limit for a forwarded request. It keeps the response within the 5 seconds that callers are
 /// guaranteed.
@@ -41,11 +40,11 @@ impl Handle {
     /// region's next endpoint if the request is `repeatable` or was never sent.
     ///
     /// # Errors
-    /// If the region is not paired with this one, or does not respond.
+    /// If the region is not paired with this one, is too old, or does not respond.
     pub async fn forward(
         &self,
         region: &RegionName,
-        mut request: HandOnRequest,
+        request: HandOnRequest,
         repeatable: bool,
     ) -> Result<HandOnResponse, ReplicationError> {
         let shared = &self.shared;
@@ -55,12 +54,7 @@ impl Handle {
             return Err(last);
         };
 
-        let route = Route {
-            cluster: own.cluster.clone(),
-            from: incarnation_of_region(own),
-            to: incarnation_of_peer(peer),
-        };
-        route.set_route_of(&mut request);
+        let request = Route::between(own, peer).address(request);
         let deadline = tokio::time::Instant::now() + RESPONSE_TIMEOUT;
 
         let clients = || {
@@ -92,6 +86,15 @@ impl Handle {
                     continue;
                 }
             };
+
+            // The request has not been sent yet, so another endpoint may be tried.
+            if let Err(error) = served_level(shared, peer, &client, attempt_timeout(deadline, true)).await {
+                last = error;
+                if tokio::time::Instant::now() >= deadline {
+                    break;
+                }
+                continue;
+            }
 
             let timeout = attempt_timeout(deadline, repeatable);
             let mut was_sent = true;

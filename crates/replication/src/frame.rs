@@ -6,10 +6,11 @@
 use kms_crypto::CryptoError;
 use kms_crypto::fields::Fields;
 use kms_crypto::region::{RegionIncarnation, RegionSigningKey, RegionVerifyingKey, Signature};
+use kms_domain::model::rows::{PeerRegion, Region};
 use kms_proto::internal::replication::v1 as pb;
-use pb::council_request::Question;
 
 use crate::ReplicationError;
+use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 const LABEL: &str = "concord.kms/shipment/v1";
 const LENGTH_BYTES: usize = 4;
@@ -26,7 +27,68 @@ pub(crate) struct Route {
     pub(crate) to: RegionIncarnation,
 }
 
+/// A request that names its cluster, sender and recipient.
+pub(crate) trait Routed {
+    fn route(
+        &self,
+    ) -> (
+        &str,
+        Option<&pb::RegionIncarnation>,
+        Option<&pb::RegionIncarnation>,
+    );
+
+    fn set_route(&mut self, route: &Route);
+}
+
+macro_rules! routed {
+    ($($request:ident),*) => {$(
+        impl Routed for pb::$request {
+            fn route(&self) -> (&str, Option<&pb::RegionIncarnation>, Option<&pb::RegionIncarnation>) {
+                (&self.cluster, self.from.as_ref(), self.to.as_ref())
+            }
+
+            fn set_route(&mut self, route: &Route) {
+                self.cluster.clone_from(&route.cluster);
+                self.from = Some(incarnation_message(&route.from));
+                self.to = Some(incarnation_message(&route.to));
+            }
+        }
+    )*};
+}
+
+routed!(
+    ShipRequest,
+    SealingKeyRequest,
+    CouncilRequest,
+    HandOnRequest,
+    ReportLastUsesRequest,
+    CopyBlocksRequest,
+    ReserveKmipChangeRequest,
+    SearchKmipRequest,
+    ListAliasesRequest,
+    FetchRevocationListsRequest,
+    FindKnownKeysRequest,
+    CheckMaterialRequest
+);
+
 impl Route {
+    /// The route from this region to a peer's pinned incarnation.
+    pub(crate) fn between(own: &Region, peer: &PeerRegion) -> Self {
+        Self {
+            cluster: own.cluster.clone(),
+            from: incarnation_of_region(own),
+            to: incarnation_of_peer(peer),
+        }
+    }
+
+    pub(crate) fn reversed(self) -> Self {
+        Self {
+            cluster: self.cluster,
+            from: self.to,
+            to: self.from,
+        }
+    }
+
     fn signed_fields(&self, shipment: &[u8]) -> Fields {
         Fields::new(LABEL)
             .text(&self.cluster)
@@ -55,77 +117,21 @@ impl Route {
 
     /// Builds the request that carries a batch.
     pub(crate) fn request(&self, shipments: Vec<u8>) -> pb::ShipRequest {
-        pb::ShipRequest {
-            cluster: self.cluster.clone(),
-            from: Some(incarnation_message(&self.from)),
-            to: Some(incarnation_message(&self.to)),
+        self.address(pb::ShipRequest {
             shipments,
-        }
-    }
-
-    /// Builds the request for the recipient's HPKE key.
-    pub(crate) fn hpke_key_request(&self) -> pb::SealingKeyRequest {
-        pb::SealingKeyRequest {
-            cluster: self.cluster.clone(),
-            from: Some(incarnation_message(&self.from)),
-            to: Some(incarnation_message(&self.to)),
-        }
-    }
-
-    /// Builds a council request.
-    pub(crate) fn council_request(&self, question: Question) -> pb::CouncilRequest {
-        pb::CouncilRequest {
-            cluster: self.cluster.clone(),
-            from: Some(incarnation_message(&self.from)),
-            to: Some(incarnation_message(&self.to)),
-            question: Some(question),
-        }
-    }
-
-    /// Builds the request that reports uses of access keys and roles.
-    pub(crate) fn last_uses_request(&self, uses: Vec<pb::ReportedUse>) -> pb::ReportLastUsesRequest {
-        pb::ReportLastUsesRequest {
-            cluster: self.cluster.clone(),
-            from: Some(incarnation_message(&self.from)),
-            to: Some(incarnation_message(&self.to)),
-            uses,
-        }
-    }
-
-    /// Builds a request that lists the recipient's copies of the sender's blocks without changing them.
-    pub(crate) fn copy_blocks_request(&self) -> pb::CopyBlocksRequest {
-        pb::CopyBlocksRequest {
-            cluster: self.cluster.clone(),
-            from: Some(incarnation_message(&self.from)),
-            to: Some(incarnation_message(&self.to)),
             ..Default::default()
-        }
+        })
     }
 
-    /// Builds the request for a KMIP reservation.
-    pub(crate) fn reservation_request(&self, row: Vec<u8>) -> pb::ReserveKmipChangeRequest {
-        pb::ReserveKmipChangeRequest {
-            cluster: self.cluster.clone(),
-            from: Some(incarnation_message(&self.from)),
-            to: Some(incarnation_message(&self.to)),
-            row,
-        }
+    /// Sets the cluster, sender and recipient of a request.
+    pub(crate) fn address<T: Routed>(&self, mut request: T) -> T {
+        request.set_route(self);
+        request
     }
 
-    /// Sets the cluster, sender and recipient of a forwarded request.
-    pub(crate) fn set_route_of(&self, request: &mut pb::HandOnRequest) {
-        request.cluster.clone_from(&self.cluster);
-        request.from = Some(incarnation_message(&self.from));
-        request.to = Some(incarnation_message(&self.to));
-    }
-
-    /// Whether a request's `cluster`, `from` and `to` match this route.
-    pub(crate) fn matches(
-        &self,
-        cluster: &str,
-        from: Option<&pb::RegionIncarnation>,
-        to: Option<&pb::RegionIncarnation>,
-    ) -> bool {
+    /// Whether a request has this cluster, sender and recipient.
+    pub(crate) fn is_named_by(&self, request: &impl Routed) -> bool {
+        let (cluster, from, to) = request.route();
         cluster == self.cluster
             && from == Some(&incarnation_message(&self.from))
             && to == Some(&incarnation_message(&self.to))

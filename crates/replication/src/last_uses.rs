@@ -14,7 +14,6 @@ use tonic::Status;
 use crate::ReplicationError;
 use crate::driver::{Handle, call_any, call_with_timeout};
 use crate::frame::Route;
-use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Timeout for one endpoint of a peer region.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,7 +22,7 @@ impl Handle {
     /// Has a peer region record `uses`, trying each of its endpoints in turn.
     ///
     /// # Errors
-    /// When the region is not paired, is unreachable, or is below the feature level that records uses.
+    /// When the region is not paired or is unreachable.
     pub async fn report_last_uses(
         &self,
         region: &RegionName,
@@ -39,12 +38,11 @@ impl Handle {
         if self.is_rolled_back(peer) {
             return Err(ReplicationError::RolledBack);
         }
-        let route = Route {
-            cluster: own.cluster.clone(),
-            from: incarnation_of_region(own),
-            to: incarnation_of_peer(peer),
-        };
-        let request = &route.last_uses_request(uses.iter().map(to_message).collect());
+        let route = Route::between(own, peer);
+        let request = &route.address(pb::ReportLastUsesRequest {
+            uses: uses.iter().map(to_message).collect(),
+            ..Default::default()
+        });
         let reported = call_any(shared, peer, |mut client| async move {
             call_with_timeout(REPORT_TIMEOUT, client.report_last_uses(request.clone())).await
         });

@@ -11,6 +11,7 @@
 // Tests may unwrap, because a panic is how they fail.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod access;
 mod block_copy;
 mod calling_region;
 mod dial;
@@ -19,6 +20,7 @@ mod endpoints;
 mod error;
 mod forwarding;
 mod frame;
+mod heartbeat_questions;
 mod key_name;
 mod key_ring;
 mod kmip_messages;

@@ -3,6 +3,8 @@
 //! proposes through the leader.
 
 mod accept;
+mod admission;
+pub(crate) mod answers;
 mod block_copies;
 mod council;
 mod heartbeat;
@@ -18,21 +20,21 @@ use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_server::{
     ReplicationInternal, ReplicationInternalServer,
 };
+use pb::council_request::Question;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::calling_region::{CallingRegion, pinned_region};
+use crate::access::{Condition, Topic};
 use crate::driver::{Clock, Handle, kmip_reservations};
 use crate::forwarding::ForwardedRequestHandler;
-use crate::frame::Route;
 use crate::key_ring::KeyRing;
 use crate::kmip_messages::decode_region;
 use crate::limits::{FORWARDED_PLAINTEXTS_MAX, FORWARDED_RESPONSE_BYTES_MAX, Limits, REQUEST_BYTES_MAX};
 use crate::local_region::LocalRegion;
-use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 use crate::witness::Witness;
 use accept::Call;
+pub(crate) use admission::Caller;
 pub(crate) use council::{consent, has_own_signature, is_signed_by, sign_vote, verify};
 
 /// The receiver's dependencies and settings.
@@ -51,7 +53,7 @@ pub struct ReceiverOptions {
     pub forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
-    /// This node's driver. It is used to reject calls from regions that were rolled back.
+    /// This node's driver. It is used to reject calls from regions that were rolled back or are too old.
     pub driver: Option<Handle>,
 }
 
@@ -109,55 +111,6 @@ impl Receiver {
         }
     }
 
-    /// Checks, against a linearizable read, that the caller is a paired region that was not rolled back, and
-    /// that the request is between both regions' current incarnations. `named` extracts the request's
-    /// cluster, sender and recipient.
-    async fn admit<T>(
-        &self,
-        request: &Request<T>,
-        deadline: Instant,
-        named: impl Fn(
-            &T,
-        ) -> (
-            &str,
-            Option<&pb::RegionIncarnation>,
-            Option<&pb::RegionIncarnation>,
-        ),
-    ) -> Result<Admitted, Status> {
-        let identity = Self::identity(request)?;
-        let state = self.confirmed_state(deadline).await?;
-        let peer = pinned_region(&state, identity)?;
-        let region = Self::bootstrapped(&state)?;
-        let route = Route {
-            cluster: region.cluster.clone(),
-            from: incarnation_of_peer(&peer),
-            to: incarnation_of_region(region),
-        };
-        let (cluster, from, to) = named(request.get_ref());
-        if !route.matches(cluster, from, to) {
-            return Err(Status::failed_precondition(
-                "the request does not match the current incarnations of the two regions; pair them again",
-            ));
-        }
-        if self
-            .driver
-            .as_ref()
-            .is_some_and(|driver| driver.is_rolled_back(&peer))
-        {
-            let text = format!(
-                "{} was rolled back to old copies of its disks and must be restored",
-                peer.name
-            );
-            return Err(Status::failed_precondition(text));
-        }
-        Ok(Admitted { state, peer, route })
-    }
-
-    fn identity<T>(request: &Request<T>) -> Result<&CallingRegion, Status> {
-        let identity = request.extensions().get::<CallingRegion>();
-        identity.ok_or_else(|| Status::unauthenticated("the caller presented no region certificate"))
-    }
-
     async fn confirmed_state(&self, deadline: Instant) -> Result<Arc<State>, Status> {
         let read = self.region.read(deadline).await;
         read.map_err(|error| Status::unavailable(error.to_string()))
@@ -168,8 +121,12 @@ impl Receiver {
         region.ok_or_else(|| Status::failed_precondition("this region has not been bootstrapped"))
     }
 
-    fn permit(&self) -> Result<SemaphorePermit<'_>, Status> {
-        acquire_permit(&self.permits)
+    fn permit_for(&self, topic: Topic) -> Result<SemaphorePermit<'_>, Status> {
+        acquire_permit(match topic {
+            Topic::ForwardedRequest => &self.forwarded_permits,
+            Topic::KmipSearch | Topic::KmipReservation => &self.frequent_permits,
+            _ => &self.permits,
+        })
     }
 }
 
@@ -178,45 +135,27 @@ fn acquire_permit(permits: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
     permit.map_err(|_| Status::resource_exhausted("too many concurrent replication requests"))
 }
 
-/// The context of a request that passed [`Receiver::admit`].
-struct Admitted {
-    state: Arc<State>,
-    peer: Arc<kms_domain::model::rows::PeerRegion>,
-    route: Route,
-}
-
-impl Admitted {
-    /// Refuses a request that concerns keys or identities if either region is a witness.
-    fn between_sites(self) -> Result<Self, Status> {
-        if !self.state.shares_with(&self.peer) {
-            return Err(Status::permission_denied("a witness only votes"));
-        }
-        Ok(self)
-    }
-}
-
 #[tonic::async_trait]
 impl ReplicationInternal for Receiver {
+    async fn greet(&self, request: Request<pb::GreetRequest>) -> Result<Response<pb::GreetResponse>, Status> {
+        self.handle_heartbeat(&request).await.map(Response::new)
+    }
+
     async fn ship(&self, request: Request<pb::ShipRequest>) -> Result<Response<pb::ShipResponse>, Status> {
-        let _permit = self.permit()?;
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        let Admitted { state, peer, route } = admitted.await?;
+        let admitted = self.admit(&request, Topic::Shipments).await?;
+        let caller = &admitted.caller;
         let call = Call {
             region: Arc::clone(&self.region),
             key_ring: Arc::clone(&self.key_ring),
             clock: Arc::clone(&self.clock),
-            is_partner: self
-                .driver
-                .as_ref()
-                .is_some_and(|driver| driver.is_partner(&peer.name)),
-            peer,
-            route,
-            deadline,
+            is_partner: !self.applies(Condition::NotPartner, caller),
+            peer: Arc::clone(&caller.peer),
+            route: caller.route.clone(),
+            deadline: admitted.deadline,
         };
-        let responses = call.respond(state, request.into_inner().shipments).await?;
+        let responses = call
+            .respond(Arc::clone(&caller.state), request.into_inner().shipments)
+            .await?;
         Ok(Response::new(pb::ShipResponse { responses }))
     }
 
@@ -224,12 +163,8 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::SealingKeyRequest>,
     ) -> Result<Response<pb::SealingKeyResponse>, Status> {
-        let _permit = self.permit()?;
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        let signed = hpke_key::signed_hpke_key(&admitted.await?.state)?;
+        let admitted = self.admit(&request, Topic::HpkeKey).await?;
+        let signed = hpke_key::signed_hpke_key(&admitted.caller.state)?;
         Ok(Response::new(pb::SealingKeyResponse {
             signed_hpke_key: signed.to_bytes(),
         }))
@@ -239,47 +174,38 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::CouncilRequest>,
     ) -> Result<Response<pb::CouncilResponse>, Status> {
-        let _permit = self.permit()?;
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        let admitted = admitted.await?;
-        let question = request.into_inner().question;
-        let answered = self.handle_council(admitted, question, deadline).await;
-        answered.map(Response::new)
+        let topic = match request.get_ref().question {
+            Some(Question::Survey(_) | Question::Inventory(_)) => Topic::Survey,
+            _ => Topic::Council,
+        };
+        let admitted = self.admit(&request, topic).await?;
+        self.handle_council(&admitted, request.into_inner().question)
+            .await
+            .map(Response::new)
     }
 
     async fn copy_blocks(
         &self,
         request: Request<pb::CopyBlocksRequest>,
     ) -> Result<Response<pb::CopyBlocksResponse>, Status> {
-        let _permit = self.permit()?;
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        let admitted = admitted.await?.between_sites()?;
-        let updated = self.update_block_copies(admitted, request.get_ref(), deadline);
-        updated.await.map(Response::new)
+        let admitted = self.admit(&request, Topic::BlockCopies).await?;
+        self.update_block_copies(&admitted, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn hand_on(
         &self,
         request: Request<pb::HandOnRequest>,
     ) -> Result<Response<pb::HandOnResponse>, Status> {
-        let permits = if request.get_ref().has_plaintext {
-            &self.frequent_permits
+        let topic = Topic::ForwardedRequest;
+        let permit = if request.get_ref().has_plaintext {
+            acquire_permit(&self.frequent_permits)?
         } else {
-            &self.forwarded_permits
+            self.permit_for(topic)?
         };
-        let _permit = acquire_permit(permits)?;
+        let _admitted = self.admit_with(permit, &request, topic).await?;
 
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        admitted.await?.between_sites()?;
         let (handler, api) = match request.get_ref().kmip {
             Some(_) => (&self.forwarded_kmip, "KMIP"),
             None => (&self.forwarded_requests, "the AWS API"),
@@ -296,12 +222,8 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::ReserveKmipChangeRequest>,
     ) -> Result<Response<pb::ReserveKmipChangeResponse>, Status> {
-        let _permit = acquire_permit(&self.frequent_permits)?;
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        let peer = admitted.await?.between_sites()?.peer;
+        let admitted = self.admit(&request, Topic::KmipReservation).await?;
+        let peer = &admitted.caller.peer;
         let mut reservation = decode_region(&request.get_ref().row)
             .and_then(|mut row| row.reservations.pop())
             .ok_or_else(|| Status::invalid_argument("the reservation is malformed"))?;
@@ -311,7 +233,7 @@ impl ReplicationInternal for Receiver {
             incarnation: peer.incarnation,
             reservation,
         };
-        let stored = kmip_reservations::store(self.region.as_ref(), command, deadline).await;
+        let stored = kmip_reservations::store(self.region.as_ref(), command, admitted.deadline).await;
         stored
             .map(Response::new)
             .map_err(|error| Status::unavailable(error.to_string()))
@@ -321,14 +243,10 @@ impl ReplicationInternal for Receiver {
         &self,
         request: Request<pb::ReportLastUsesRequest>,
     ) -> Result<Response<pb::ReportLastUsesResponse>, Status> {
-        let _permit = self.permit()?;
-        let deadline = Instant::now() + self.limits.region_timeout;
-        let admitted = self.admit(&request, deadline, |r| {
-            (&r.cluster, r.from.as_ref(), r.to.as_ref())
-        });
-        let peer = admitted.await?.between_sites()?.peer;
+        let admitted = self.admit(&request, Topic::LastUses).await?;
+        let peer = &admitted.caller.peer;
         let proposal = crate::last_uses::proposal(&peer.name, request.into_inner().uses, (self.clock)())?;
-        let outcome = self.region.propose(proposal, deadline).await;
+        let outcome = self.region.propose(proposal, admitted.deadline).await;
         let reply = outcome
             .map_err(|error| Status::unavailable(error.to_string()))?
             .reply;
@@ -336,11 +254,54 @@ impl ReplicationInternal for Receiver {
         Ok(Response::new(pb::ReportLastUsesResponse {}))
     }
 
-    async fn greet(&self, request: Request<pb::GreetRequest>) -> Result<Response<pb::GreetResponse>, Status> {
-        let _permit = acquire_permit(match request.get_ref().kmip_search {
-            Some(_) => &self.frequent_permits,
-            None => &self.permits,
-        })?;
-        self.handle_heartbeat(&request).await.map(Response::new)
+    async fn search_kmip(
+        &self,
+        request: Request<pb::SearchKmipRequest>,
+    ) -> Result<Response<pb::SearchKmipResponse>, Status> {
+        let admitted = self.admit(&request, Topic::KmipSearch).await?;
+        self.answer_kmip_search(&admitted.caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_aliases(
+        &self,
+        request: Request<pb::ListAliasesRequest>,
+    ) -> Result<Response<pb::ListAliasesResponse>, Status> {
+        let admitted = self.admit(&request, Topic::Aliases).await?;
+        Ok(Response::new(answers::aliases(
+            &admitted.caller.state,
+            request.get_ref(),
+        )))
+    }
+
+    async fn fetch_revocation_lists(
+        &self,
+        request: Request<pb::FetchRevocationListsRequest>,
+    ) -> Result<Response<pb::FetchRevocationListsResponse>, Status> {
+        let admitted = self.admit(&request, Topic::RevocationLists).await?;
+        Ok(Response::new(answers::revocation_lists(
+            &admitted.caller.state,
+            request.get_ref(),
+        )))
+    }
+
+    async fn find_known_keys(
+        &self,
+        request: Request<pb::FindKnownKeysRequest>,
+    ) -> Result<Response<pb::FindKnownKeysResponse>, Status> {
+        let admitted = self.admit(&request, Topic::KnownKeys).await?;
+        Ok(Response::new(answers::known_keys(
+            &admitted.caller.state,
+            request.get_ref(),
+        )))
+    }
+
+    async fn check_material(
+        &self,
+        request: Request<pb::CheckMaterialRequest>,
+    ) -> Result<Response<pb::CheckMaterialResponse>, Status> {
+        let admitted = self.admit(&request, Topic::Material).await?;
+        answers::material(&admitted.caller.state, request.get_ref()).map(Response::new)
     }
 }

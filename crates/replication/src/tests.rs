@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods)]
 
+mod access;
 mod block_copies;
 mod dismissal;
 mod endpoints;
@@ -10,6 +11,9 @@ mod fixture;
 mod framing;
 mod heartbeats;
 mod hpke_keys;
+mod old_peers;
+mod questions;
 mod receiving;
 mod scheduling;
+mod server;
 mod shipping;

@@ -23,7 +23,7 @@ impl AdminCall {
             return Err(KmsError::RegionNotPaired(region).into());
         }
         if !request.although_it_answers {
-            self.check_is_unreachable(&region)?;
+            self.check_is_not_running(&region)?;
         }
 
         let has_replica = |key: &&Arc<Key>| {

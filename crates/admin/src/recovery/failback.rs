@@ -53,7 +53,7 @@ impl AdminCall {
         if view.state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());
         }
-        if view.state.is_lost(&region) && !self.is_reachable(&region) {
+        if view.state.is_lost(&region) && !self.can_take_part(&region) {
             let text =
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());

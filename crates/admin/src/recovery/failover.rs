@@ -16,12 +16,13 @@ use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
+use kms_proto::floor::upgrade_step;
 use kms_replication::{CouncilError, FailoverPreview, OrphanCounts};
 use kms_text::count;
 use plan::FailoverPlan;
 use tokio::time::Instant;
 
-/// A region counts as reachable if it answered a heartbeat within this time and none has failed since. This
+/// A region counts as running if it answered a heartbeat within this time and none has failed since. This
 /// is generous because followers send a heartbeat only every five seconds.
 pub(crate) const REACHABLE_WITHIN: Duration = Duration::from_secs(15);
 
@@ -54,7 +55,7 @@ impl AdminCall {
         for region in &request.lost {
             let region = region_name(region)?;
             let is_independent = view.state.is_former_member(&region) && !view.state.is_lost(&region);
-            if is_independent && self.is_reachable(&region) {
+            if is_independent && self.is_running(&region) {
                 return Err(KmsError::Validation(format!(
                     "{region} has left the council but still runs, and would lose the keys that exist only there: \
                      run `kmsctl council admit {region}` and then retire it (docs/runbooks/retire-site.md), or stop \
@@ -167,30 +168,49 @@ impl AdminCall {
         Ok(())
     }
 
-    pub(crate) fn is_reachable(&self, region: &RegionName) -> bool {
-        let greeting = self.replication.heartbeat(region);
-        greeting.is_some_and(|greeting| {
-            let has_responded = greeting.last_response_at.is_some() && greeting.problem.is_none();
-            has_responded && greeting.silent_for < REACHABLE_WITHIN
+    /// Whether a region has answered its last heartbeat. One that is too old counts: it exchanges nothing else with this
+    /// region, but still serves its callers and changes its keys.
+    pub(crate) fn is_running(&self, region: &RegionName) -> bool {
+        self.replication
+            .heartbeat(region)
+            .is_some_and(|last| last.is_running() && last.silent_for < REACHABLE_WITHIN)
+    }
+
+    /// Whether a region runs, and can also vote and exchange records with this one.
+    pub(crate) fn can_take_part(&self, region: &RegionName) -> bool {
+        self.is_running(region) && self.replication.has_responded(region)
+    }
+
+    /// Returns the explanation for operators if a region runs, but is too old to take part.
+    fn too_old(&self, region: &RegionName) -> Option<String> {
+        (self.is_running(region) && !self.can_take_part(region)).then(|| {
+            format!(
+                "{region} is reachable, but too old to work with this region: {}",
+                upgrade_step(region.as_str())
+            )
         })
     }
 
-    /// Fails unless the region is known to be unreachable. A node that has just started has not received any
+    /// Fails unless the region is known not to run. A node that has just started has not received any
     /// heartbeat response yet, so it must first have tried for `REACHABLE_WITHIN`.
-    pub(crate) fn check_is_unreachable(&self, region: &RegionName) -> Result<(), OperationError> {
-        let greeting = self.replication.heartbeat(region);
-        let is_known = greeting.is_some_and(|greeting| {
-            greeting.last_response_at.is_some() || greeting.silent_for >= REACHABLE_WITHIN
-        });
-        let text = if self.is_reachable(region) {
-            "is reachable: delete the replicas there, or pass --although-it-answers"
+    pub(crate) fn check_is_not_running(&self, region: &RegionName) -> Result<(), OperationError> {
+        let is_known = self
+            .replication
+            .heartbeat(region)
+            .is_some_and(|last| last.last_response_at.is_some() || last.silent_for >= REACHABLE_WITHIN);
+        let text = if let Some(too_old) = self.too_old(region) {
+            format!("{too_old}. To give up its replicas anyway, pass --although-it-answers")
+        } else if self.is_running(region) {
+            format!("{region} is reachable: delete the replicas there, or pass --although-it-answers")
         } else if is_known {
             return Ok(());
         } else {
-            "may be reachable, because this node has only just started sending heartbeats: try again in \
-             15 s, or pass --although-it-answers"
+            format!(
+                "{region} may be reachable, because this node has only just started sending heartbeats: try \
+                 again in 15 s, or pass --although-it-answers"
+            )
         };
-        Err(KmsError::Validation(format!("{region} {text}")).into())
+        Err(KmsError::Validation(text).into())
     }
 
     /// Builds the motion, provided that `seen` is still the newest resolution. Returns `None` if a newer
@@ -352,7 +372,7 @@ impl AdminCall {
                 .newest_loss()
                 .is_some_and(|newest| newest.motion.is_break_glass());
             let ignores = |reported: u64| {
-                alone && state.is_lost(region) && reported < state.generation() && self.is_reachable(region)
+                alone && state.is_lost(region) && reported < state.generation() && self.is_running(region)
             };
             reported.is_some_and(|reported| {
                 let number = reported.newest_resolution;

@@ -86,7 +86,7 @@ impl AdminCall {
         let keys = outlook.key_count();
         let accounts = state.accounts_managed_by(region);
 
-        let is_running = *region == self.config.region || self.is_reachable(region);
+        let is_running = *region == self.config.region || self.is_running(region);
         if keys + accounts == 0 && (is_running || outlook.silent.is_empty()) {
             return Ok(());
         }
@@ -130,7 +130,7 @@ impl AdminCall {
         }
         if state.is_lost(region) {
             // A region that responds can return before the vote has finished.
-            return Ok(self.is_reachable(region) || state.is_retiring(region));
+            return Ok(self.is_running(region) || state.is_retiring(region));
         }
         Ok(state.keys_taken_from(region).next().is_some())
     }
@@ -172,7 +172,7 @@ impl AdminCall {
                          --accept-loss"
                     )));
                 }
-                Err(_) if !self.is_reachable(region) => return Ok(()),
+                Err(_) if !self.is_running(region) => return Ok(()),
                 Err(error) => {
                     return Err(KmsError::DependencyTimeout(format!(
                         "cannot tell whether {region} has delivered its changes ({error}): try again, or stop its \

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use kms_domain::State;
-use kms_domain::feature_level::{IAM_LEVEL, KMIP_LEVEL};
 use kms_domain::messages::{AnyReceipt, AnyShipment, ship_record};
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
 use kms_domain::model::multi_region::{RecordId, ShipmentBody};
@@ -16,10 +15,10 @@ use super::schedule::{RecordResult, Version};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::key_ring::KeyRing;
-use crate::reseal::{HpkeReseal, incarnation_of_peer, incarnation_of_region};
+use crate::reseal::HpkeReseal;
 
 /// Refusals of a user after which its access keys are shipped without it. One refusal is not enough, because
-/// the peer may have raised its feature level just afterwards.
+/// its cause may be temporary.
 const USER_REFUSALS_MAX: u32 = 4;
 
 /// A request to send, and the outcome for the records that are not in it.
@@ -39,9 +38,6 @@ pub(crate) struct Shipped {
     pub(crate) record: RecordId,
     /// `None` for a notice that carries no version of the record, such as a replica's deletion.
     pub(crate) version: Option<Version>,
-    /// Whether parts were omitted because of the peer's feature level. The record must then be shipped again
-    /// later.
-    pub(crate) is_partial: bool,
     /// The incarnation that the receipt must name: the replica's for a key, and the peer region's for an
     /// identity or a grant.
     incarnation: Incarnation,
@@ -87,7 +83,6 @@ impl Shipped {
         Self {
             record,
             version,
-            is_partial: false,
             incarnation,
             materials,
         }
@@ -124,13 +119,13 @@ impl Shipped {
 }
 
 /// Builds and signs shipments for `records` until the request has at least `bytes` bytes. `peer_level` is the
-/// peer's feature level, if a heartbeat has reported it. Blocks for about 0.1 ms per key material.
+/// peer's feature level. Blocks for about 0.1 ms per key material.
 ///
 /// # Errors
 /// If the region's signing key is unavailable, which affects all records.
 pub(crate) fn build_batch(
     state: &State,
-    (peer, peer_level): (&PeerRegion, Option<u32>),
+    (peer, peer_level): (&PeerRegion, u32),
     records: Vec<RecordId>,
     key_ring: &dyn KeyRing,
     bytes: usize,
@@ -142,11 +137,7 @@ pub(crate) fn build_batch(
     let signing_key = key_ring
         .signing_key(region)
         .map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
-    let route = Route {
-        cluster: region.cluster.clone(),
-        from: incarnation_of_region(region),
-        to: incarnation_of_peer(peer),
-    };
+    let route = Route::between(region, peer);
     let reseal = HpkeReseal::new(state, key_ring).at(now);
 
     let mut shipments = Vec::new();
@@ -156,36 +147,23 @@ pub(crate) fn build_batch(
     while shipments.len() < bytes
         && let Some(record) = records.next()
     {
-        if peer_level.is_none_or(|level| level >= IAM_LEVEL) && waits_for_user(state, peer, &record) {
+        if waits_for_user(state, peer, &record) {
             results.push((record, RecordResult::Stuck(None)));
             continue;
         }
 
         match ship_record(state, peer, &record, &reseal) {
-            Ok(Some(shipment))
-                if peer_level.is_some_and(|level| !shipment.is_safe_at_level(state, level)) =>
-            {
-                results.push((record, RecordResult::Stuck(None)));
-            }
             // A peer that cannot decode this shipment would reject the others in the batch too.
-            Ok(Some(shipment)) if peer_level.is_some_and(|level| level < shipment.required_level()) => {
+            Ok(Some(shipment)) if peer_level < shipment.required_level() => {
                 let reason = format!("{} needs feature level {}", peer.name, shipment.required_level());
                 results.push((record, RecordResult::Failed(reason)));
             }
-            Ok(Some(shipment)) if peer_level.is_none() && shipment.required_level() >= KMIP_LEVEL => {
-                let reason = format!("{} has not reported its feature level yet", peer.name);
-                results.push((record, RecordResult::Failed(reason)));
-            }
-            Ok(Some(mut shipment)) => {
-                let is_partial = peer_level.is_some_and(|level| shipment.fit_level(level));
+            Ok(Some(shipment)) => {
                 let encoded = encode_sealed_shipment(&shipment);
                 route
                     .append_signed(&mut shipments, &encoded, &signing_key)
                     .map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
-                shipped.push(Shipped {
-                    is_partial,
-                    ..Shipped::of(&shipment, peer)
-                });
+                shipped.push(Shipped::of(&shipment, peer));
             }
             Ok(None) => results.push((record, RecordResult::Stuck(None))),
             Err(error) => results.push((record, RecordResult::Failed(error.0))),

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use kms_crypto::region::{BlockCopyKey, RegionIncarnation};
 use kms_crypto::wrap::MacKeys;
-use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
 use kms_domain::limits::{BLOCKS_MAX, BLOCKS_PER_COMMAND_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
 use kms_domain::model::command::RestoreBlocks;
 use kms_domain::model::identity::Block;
@@ -29,7 +28,6 @@ use crate::ReplicationError;
 use crate::block_copy::{decode_copy, encode_block};
 use crate::frame::Route;
 use crate::recovery::rollback_detection::LogPosition;
-use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// How often a peer's copy is compared even if the blocks have not changed.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -102,8 +100,7 @@ fn is_due(shared: &Shared, state: &State, peer: &PeerRegion, last: Option<&Attem
         .heartbeats
         .of(&peer.name)
         .filter(|heartbeat| heartbeat.problem.is_none());
-    let response = heartbeat.and_then(|heartbeat| heartbeat.response);
-    let Some(response) = response.filter(|response| response.feature_level >= PEER_BLOCKS_LEVEL) else {
+    let Some(response) = heartbeat.and_then(|heartbeat| heartbeat.response) else {
         return false;
     };
 
@@ -140,12 +137,8 @@ async fn synchronize_all(
 /// region's list.
 async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), ReplicationError> {
     let (own, key) = own_key(shared)?;
-    let route = Route {
-        cluster: own.cluster.clone(),
-        from: incarnation_of_region(&own),
-        to: incarnation_of_peer(peer),
-    };
-    let mut request = route.copy_blocks_request();
+    let route = Route::between(&own, peer);
+    let mut request = route.address(pb::CopyBlocksRequest::default());
     let (mut client, mut held) = list_copies(shared, peer, &request).await?;
 
     for _ in 0..REQUESTS_MAX {

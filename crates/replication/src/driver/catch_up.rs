@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kms_domain::State;
 use kms_domain::model::rows::PeerRegion;
+use kms_proto::floor::is_below_floor;
 use kms_proto::internal::replication::v1 as pb;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -160,6 +161,8 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
         match reply {
             // Regions ship nothing to an incarnation that they have not pinned.
             Ok(response) if problem_with(response.get_ref(), &own, peer).is_some() => return None,
+            // This region refuses the shipments of a peer that is too old.
+            Ok(response) if is_below_floor(response.get_ref().feature_level) => return None,
             Ok(response) => {
                 responded_at = Instant::now();
                 let response = response.get_ref();
@@ -190,6 +193,5 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
 
 pub(super) fn is_behind(state: &State, peer: &pb::GreetResponse) -> bool {
     let resolution = state.newest_resolution().map_or(0, |newest| newest.number);
-    peer.pending_records.is_some_and(|records| records > 0)
-        || (state.is_council_member() && peer.newest_resolution > resolution)
+    peer.pending_records() > 0 || (state.is_council_member() && peer.newest_resolution > resolution)
 }

@@ -9,6 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use super::Shared;
+use super::peer_levels::served_level;
 use crate::ReplicationError;
 use crate::dial::DialRegion;
 use crate::limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
@@ -89,7 +90,8 @@ fn no_endpoints() -> ReplicationError {
 }
 
 /// Makes a repeatable call at each of the peer's endpoints in turn, until it succeeds. If none does, returns
-/// the first error, because the later endpoints may belong to nodes that were replaced.
+/// the first error, because the later endpoints may belong to nodes that were replaced. Makes no call to a
+/// peer that is too old.
 pub(crate) async fn call_any<T, Calling>(
     shared: &Shared,
     peer: &PeerRegion,
@@ -100,11 +102,12 @@ where
 {
     let mut first_error = None;
     for endpoint in shared.endpoints_of(peer) {
-        let outcome = match client(peer, &endpoint, shared.dial.as_ref()) {
-            Ok(client) => call(client).await,
-            Err(error) => Err(error),
+        let attempt = async {
+            let client = client(peer, &endpoint, shared.dial.as_ref())?;
+            served_level(shared, peer, &client, shared.limits.heartbeat_timeout).await?;
+            call(client).await
         };
-        match outcome {
+        match attempt.await {
             Ok(response) => return Ok(response),
             Err(error) => first_error.get_or_insert(error),
         };
@@ -118,7 +121,7 @@ pub(super) async fn call_promptly<T, Calling>(
     peer: &PeerRegion,
     timeout: Duration,
     call: impl Fn(ReplicationInternalClient<Channel>) -> Calling,
-) -> Option<T>
+) -> Result<T, ReplicationError>
 where
     Calling: Future<Output = Result<Response<T>, Status>>,
 {
@@ -129,11 +132,17 @@ where
             && let Some(client) = shared.heartbeats.client_of(&peer.name)
             && let Ok(response) = send(client).await
         {
-            return Some(response);
+            return Ok(response);
         }
-        call_any(shared, peer, send).await.ok()
+        call_any(shared, peer, send).await
     };
-    tokio::time::timeout(timeout, attempts).await.ok().flatten()
+    tokio::time::timeout(timeout, attempts)
+        .await
+        .map_err(|_| timed_out(timeout))?
+}
+
+fn timed_out(timeout: Duration) -> ReplicationError {
+    ReplicationError::Call(format!("timed out after {} ms", timeout.as_millis()))
 }
 
 /// Creates a client for one endpoint. It connects on first use.
@@ -156,7 +165,7 @@ pub(crate) async fn call_with_timeout<T>(
 ) -> Result<T, ReplicationError> {
     tokio::time::timeout(timeout, call)
         .await
-        .map_err(|_| ReplicationError::Call(format!("timed out after {} ms", timeout.as_millis())))?
+        .map_err(|_| timed_out(timeout))?
         .map(Response::into_inner)
         .map_err(|status| ReplicationError::Call(format!("{:?}: {}", status.code(), status.message())))
 }

@@ -24,7 +24,6 @@ use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::receiver::{has_own_signature, verify};
-use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 /// Maximum resolutions fetched in one pass. A region without any holds them in memory until it finds its own
 /// signature. At one resolution a day, this covers more than ten years.
@@ -205,12 +204,11 @@ pub(crate) async fn call(
         return Err(ReplicationError::Dial(not_paired.to_owned()));
     }
 
-    let route = Route {
-        cluster: own.cluster.clone(),
-        from: incarnation_of_region(own),
-        to: incarnation_of_peer(peer),
-    };
-    let request = &route.council_request(question);
+    let route = Route::between(own, peer);
+    let request = &route.address(pb::CouncilRequest {
+        question: Some(question),
+        ..Default::default()
+    });
     call_any(shared, peer, |mut client| async move {
         call_with_timeout(shared.limits.heartbeat_timeout, client.council(request.clone())).await
     })

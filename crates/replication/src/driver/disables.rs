@@ -3,7 +3,6 @@
 //! Stand-in partners exchange the pending disables of linked keys. All sites exchange the Revoke and Destroy
 //! of KMIP objects.
 
-use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::model::command::{DisableKmipCopy, DisableLinkedKey};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{RecordStamp, SharedDisable};
@@ -51,9 +50,7 @@ impl Cursor {
         pb::GreetRequest {
             disables_after: self.linked.clone(),
             kmip_disables_after: self.kmip.clone(),
-            kmip_disables_checksum: state
-                .has_level(KEPT_REVOCATIONS_LEVEL)
-                .then(|| state.kmip_disables_checksum(peer)),
+            kmip_disables_checksum: Some(state.kmip_disables_checksum(peer)),
             ..Default::default()
         }
     }
@@ -72,7 +69,7 @@ fn linked_disables(response: &pb::GreetResponse) -> &[pb::PendingDisable] {
 }
 
 /// Returns the requested page of the pending disables of linked keys.
-pub(super) fn linked_page(
+pub(crate) fn linked_page(
     state: &State,
     peer: &RegionName,
     request: &pb::GreetRequest,

@@ -2,7 +2,7 @@
 //! Heartbeats also carry this region's [endpoints](crate::endpoints).
 //!
 //! Every node sends them, so that the history survives the loss of the leader. Followers send them less
-//! often, except to stand-in partners.
+//! often, except to stand-in partners and to peers that are too old.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,20 +11,20 @@ use std::time::Duration;
 use kms_domain::State;
 use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{Incarnation, RegionName, Timestamp};
+use kms_proto::floor::is_below_floor;
 use kms_proto::internal::replication::v1 as pb;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
-use tonic::{Code, Response};
 
-use super::connection::{Connections, call_with_timeout};
+use super::connection::Connections;
 use super::kmip_search::record_coverage;
+use super::peer_levels::{level_in, send_heartbeat, too_old};
 use super::{Shared, disables, partners};
 use crate::ReplicationError;
 use crate::endpoints::signed_own;
-use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
 use crate::peer_metrics::PeerMetrics;
 use crate::recovery::dismissal;
 use crate::recovery::peer_log_positions::PeerLogPosition;
@@ -42,17 +42,19 @@ pub struct PeerHeartbeat {
     pub silent_for: Duration,
     /// Why the last heartbeat failed, or what was wrong with its response.
     pub problem: Option<String>,
-    /// The last valid response. `None` if there was none, or if the region's version predates heartbeats.
+    /// Whether the only problem is that the region's feature level is below the floor. Such a region runs, but
+    /// exchanges nothing but heartbeats with this one.
+    pub is_too_old: bool,
+    /// The feature level in the last valid response.
+    pub feature_level: Option<u32>,
+    /// The last valid response. `None` if there was none, or if the region runs release 0.1.0.
     pub response: Option<HeartbeatResponse>,
 }
 
 impl PeerHeartbeat {
-    /// The region's feature level, if known. A version that predates heartbeats is at level 1.
-    pub(super) fn feature_level(&self) -> Option<u32> {
-        let predates_heartbeats = self.last_response_at.is_some() && self.problem.is_none();
-        self.response
-            .map(|response| response.feature_level)
-            .or(predates_heartbeats.then_some(1))
+    /// Whether the pinned incarnation answered the last heartbeat and was not rolled back. It may be too old.
+    pub const fn is_running(&self) -> bool {
+        self.problem.is_none() || self.is_too_old
     }
 }
 
@@ -67,12 +69,12 @@ pub struct HeartbeatResponse {
     pub clock_offset_ms: i64,
     /// The number of the region's newest council resolution, or 0 if it has none.
     pub newest_resolution: u64,
-    /// The digest of the region's newest council resolution, if the region's version reports it.
+    /// The digest of the region's newest council resolution, if it has one.
     pub newest_digest: Option<[u8; 32]>,
     /// The newest failover resolution for which the region has finished claiming primary roles, or 0.
     pub settled_resolution: u64,
-    /// How many records the region still has to send to this one, if its version reports that.
-    pub pending_records: Option<u64>,
+    /// How many records the region still has to send to this one.
+    pub pending_records: u64,
     /// Whether it stores blocks of an earlier incarnation of this region.
     pub has_former_blocks: bool,
 }
@@ -93,6 +95,8 @@ struct Contact {
     since: Instant,
     last_response_at: Option<Timestamp>,
     problem: Option<String>,
+    is_too_old: bool,
+    feature_level: Option<u32>,
     response: Option<HeartbeatResponse>,
     /// Whether the region has been logged as unreachable.
     silent: bool,
@@ -119,6 +123,8 @@ impl Heartbeats {
             last_response_at: known.last_response_at,
             silent_for: known.since.elapsed(),
             problem: known.problem.clone(),
+            is_too_old: known.is_too_old,
+            feature_level: known.feature_level,
             response: known.response,
         })
     }
@@ -182,6 +188,8 @@ struct HeartbeatTask {
     shared: Arc<Shared>,
     region: RegionName,
     connections: Connections,
+    /// Searches for an upgraded node while `connections` leads to one without heartbeats.
+    alternatives: Connections,
     known: Contact,
     /// The pinned incarnation that `known` refers to.
     incarnation: Option<Incarnation>,
@@ -196,6 +204,8 @@ impl HeartbeatTask {
             since: Instant::now(),
             last_response_at: None,
             problem: None,
+            is_too_old: false,
+            feature_level: None,
             response: None,
             silent: false,
             rolled_back_incarnation: None,
@@ -208,6 +218,7 @@ impl HeartbeatTask {
             shared,
             region,
             connections: Connections::default(),
+            alternatives: Connections::default(),
             known,
             incarnation: None,
             disables: disables::Cursor::default(),
@@ -233,7 +244,9 @@ impl HeartbeatTask {
             let is_searching =
                 self.connections.current().is_none() && self.known.since.elapsed() < SILENT_AFTER;
             let is_partner = self.shared.partners.contains(&peer.name);
-            let is_urgent = published != last_published || is_searching || is_partner;
+            // This node refuses an old peer's calls until a heartbeat shows the upgrade.
+            let awaits_upgrade = self.known.feature_level.is_some_and(is_below_floor);
+            let is_urgent = published != last_published || is_searching || is_partner || awaits_upgrade;
             let is_due = leads || is_urgent || last.is_none_or(|last| last.elapsed() >= following);
             if is_due {
                 last = Some(Instant::now());
@@ -254,6 +267,7 @@ impl HeartbeatTask {
         let sent_at = (self.shared.clock)();
         let response = self.send_heartbeat(peer, own).await;
 
+        // Evidence that this region must be fenced counts even if the peer is too old.
         if let Ok(Some(response)) = &response {
             dismissal::follow(&self.shared, &peer.name, response).await;
         }
@@ -288,7 +302,7 @@ impl HeartbeatTask {
             .await;
     }
 
-    /// Sends one heartbeat. Returns `None` if the region's version predates heartbeats.
+    /// Sends one heartbeat. Returns `None` if the region runs release 0.1.0.
     async fn send_heartbeat(
         &mut self,
         peer: &PeerRegion,
@@ -302,21 +316,37 @@ impl HeartbeatTask {
             endpoints: signed_own(&self.shared.region.state(), self.shared.key_ring.as_ref()),
             ..self.disables.request(&self.shared.region.state(), &peer.name)
         };
-        let connection = self.connections.connect(peer, &self.shared)?;
-        let client = connection.client.clone();
-        let mut client = client.max_decoding_message_size(HEARTBEAT_RESPONSE_BYTES_MAX);
-        let call = async {
-            match client.greet(request).await {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                result => result.map(|response| response.map(Some)),
-            }
-        };
-        let response = call_with_timeout(self.shared.limits.heartbeat_timeout, call).await;
+        let client = self.connections.connect(peer, &self.shared)?.client.clone();
+        let response = send_heartbeat(client, request.clone(), self.shared.limits.heartbeat_timeout).await;
         match response {
             Ok(_) => self.connections.succeeded(),
             Err(_) => self.connections.discard(),
         }
-        response
+
+        match response? {
+            Some(response) => Ok(Some(response)),
+            None => Ok(self.try_another_node(peer, request).await),
+        }
+    }
+
+    /// Sends the heartbeat to the next of the region's nodes, and stays with that node if it responds. A node of
+    /// release 0.1.0 needs no quorum to reject a heartbeat, so it may be a leftover in a region that was upgraded.
+    async fn try_another_node(
+        &mut self,
+        peer: &PeerRegion,
+        request: pb::GreetRequest,
+    ) -> Option<pb::GreetResponse> {
+        let client = self.alternatives.connect(peer, &self.shared).ok()?.client.clone();
+        match send_heartbeat(client, request, self.shared.limits.heartbeat_timeout).await {
+            Ok(Some(response)) => {
+                self.connections = std::mem::take(&mut self.alternatives);
+                Some(response)
+            }
+            _ => {
+                self.alternatives.discard();
+                None
+            }
+        }
     }
 
     async fn record_outcome(
@@ -331,6 +361,7 @@ impl HeartbeatTask {
         let previous_incarnation = self.incarnation.replace(peer.incarnation);
         if previous_incarnation != Some(peer.incarnation) {
             self.known.response = None;
+            self.known.feature_level = None;
         }
 
         match response {
@@ -357,7 +388,7 @@ impl HeartbeatTask {
         }
     }
 
-    /// Records that the peer is reachable. Keeps its response only if that shows no problem, such as a rollback.
+    /// Records that the peer has responded. Keeps the response unless it shows a rollback or another incarnation.
     async fn record_response(
         &mut self,
         own: &Region,
@@ -388,8 +419,23 @@ impl HeartbeatTask {
         {
             witness.record_trail_heads(&peer.name, &response.trail_heads);
         }
+
+        let level = level_in(response.as_ref());
+        if let Some(level) = level {
+            self.shared.levels.record(peer, level);
+        }
+        let was_too_old = std::mem::take(&mut self.known.is_too_old);
         if self.known.problem.is_none() {
+            self.known.feature_level = level;
             self.known.response = response.map(|response| decode_response(&response, now));
+            self.known.problem = level
+                .and_then(|level| too_old(peer, level))
+                .map(|error| error.to_string());
+            self.known.is_too_old = self.known.problem.is_some();
+        }
+        if self.known.is_too_old && !was_too_old {
+            let problem = self.known.problem.as_deref();
+            tracing::warn!(peer = %self.region, problem, "replication waits for the peer region's upgrade");
         }
 
         if self.known.silent {
@@ -405,6 +451,7 @@ impl HeartbeatTask {
             tracing::warn!(peer = %self.region, %error, "the peer region is unreachable");
         }
         self.known.problem = Some(error.to_string());
+        self.known.is_too_old = false;
     }
 }
 
@@ -417,13 +464,13 @@ fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatRes
         newest_resolution: response.newest_resolution,
         newest_digest: response.newest_digest.as_slice().try_into().ok(),
         settled_resolution: response.settled_resolution,
-        pending_records: response.pending_records,
+        pending_records: response.pending_records(),
         has_former_blocks: response.has_former_blocks,
     }
 }
 
 /// Returns a message for operators if either region has not pinned the current incarnation of the other.
-pub(super) fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
+pub(crate) fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
     if response.dismissal.is_some() && response.caller_incarnation != own.incarnation.0 {
         return Some(format!(
             "{} has dismissed this region from the council and unpaired it: stop this region's nodes",

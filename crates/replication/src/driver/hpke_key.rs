@@ -13,8 +13,8 @@ use kms_domain::model::command::RenewPeerHpkeKey;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_domain::{Command, Proposal, State};
-use kms_proto::internal::replication::v1::SealingKeyResponse;
 use kms_proto::internal::replication::v1::replication_internal_client::ReplicationInternalClient;
+use kms_proto::internal::replication::v1::{SealingKeyRequest, SealingKeyResponse};
 use tokio::time::Instant;
 use tonic::Request;
 use tonic::transport::Channel;
@@ -24,7 +24,7 @@ use super::connection::{call_any, call_with_timeout};
 use crate::ReplicationError;
 use crate::frame::Route;
 use crate::limits::HPKE_KEY_RESPONSE_BYTES_MAX;
-use crate::reseal::{incarnation_of_peer, incarnation_of_region};
+use crate::reseal::incarnation_of_peer;
 
 /// Delay after a failure. It is long because the refresh is not urgent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -64,13 +64,9 @@ async fn fetch(
         .region()
         .ok_or_else(|| ReplicationError::Region("it is not bootstrapped".to_owned()))?;
     let mut client = client.max_decoding_message_size(HPKE_KEY_RESPONSE_BYTES_MAX);
-    let route = Route {
-        cluster: region.cluster.clone(),
-        from: incarnation_of_region(region),
-        to: incarnation_of_peer(peer),
-    };
+    let route = Route::between(region, peer);
     let timeout = shared.limits.call_timeout;
-    let mut request = Request::new(route.hpke_key_request());
+    let mut request = Request::new(route.address(SealingKeyRequest::default()));
     request.set_timeout(timeout);
     call_with_timeout(timeout, client.sealing_key(request)).await
 }

@@ -21,7 +21,7 @@ use super::connection::call_promptly;
 use super::kmip_search::{own_region, search_in};
 use crate::frame::Route;
 use crate::kmip_messages::encode_own;
-use crate::{LocalRegion, ReplicationError, incarnation_of_peer, incarnation_of_region};
+use crate::{LocalRegion, ReplicationError};
 
 impl Handle {
     /// Makes the reservations that `key` needs to become `object`, and checks that its new labels are free in its other
@@ -56,23 +56,14 @@ impl Handle {
             && state.is_kmip_scope_replicated(&scope.qualified_name())
         {
             let (needed, holders) = state.full_kmip_quorum();
-            // A region below the level reports no coverage, so it counts as if it knew of the exception.
-            let (older, current): (Vec<_>, Vec<_>) = holders
-                .into_iter()
-                .partition(|peer| self.lacks_kmip_quorum_level(state, peer));
-            self.reserve_in(
-                state,
-                current,
-                needed.saturating_sub(older.len()),
-                &reservation(&[]),
-            )
-            .await
-            .map_err(|problem| {
-                not_changed(
-                    "record that this scope gets an object with fewer copies",
-                    &problem,
-                )
-            })?;
+            self.reserve_in(state, holders, needed, &reservation(&[]))
+                .await
+                .map_err(|problem| {
+                    not_changed(
+                        "record that this scope gets an object with fewer copies",
+                        &problem,
+                    )
+                })?;
         }
 
         let labels = state.new_kmip_labels(&key, object);
@@ -82,10 +73,7 @@ impl Handle {
                 .iter()
                 .filter(|region| state.peer(region).is_some()),
         );
-        if labels.is_empty()
-            || peers.is_empty()
-            || peers.iter().any(|peer| self.lacks_kmip_quorum_level(state, peer))
-        {
+        if labels.is_empty() || peers.is_empty() {
             return Ok(());
         }
         let mut voters = peers.clone();
@@ -173,17 +161,18 @@ impl Handle {
                 .await
                 .ok();
         };
-        let route = Route {
-            cluster: own.cluster.clone(),
-            from: incarnation_of_region(own),
-            to: incarnation_of_peer(peer),
-        };
-        let request = &route.reservation_request(encode_own(own, None, Some(reservation)));
+        let route = Route::between(own, peer);
+        let request = &route.address(pb::ReserveKmipChangeRequest {
+            row: encode_own(own, None, Some(reservation)),
+            ..Default::default()
+        });
         let _turn = self.shared.kmip_searches.acquire().await;
         call_promptly(&self.shared, peer, timeout, |mut client| async move {
             client.reserve_kmip_change(request.clone()).await
         })
         .await
+        .inspect_err(|error| tracing::debug!(peer = %region, %error, "failed to reserve a KMIP change"))
+        .ok()
     }
 }
 

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::feature_level::{KMIP_LEVEL, KMIP_QUORUM_LEVEL};
 use kms_domain::model::command::RecordKmipCoverage;
 use kms_domain::model::key::Material;
 use kms_domain::model::kmip::KmipLabel;
@@ -21,12 +20,11 @@ use kms_raft::decode_row;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::connection::call_promptly;
 use super::council::propose;
-use super::heartbeat::problem_with;
+use super::questions::ask;
 use super::{Handle, Shared};
+use crate::ReplicationError;
 use crate::kmip_messages::{binding_of, decode_region, digest_of};
-use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
 use crate::reseal::HpkeReseal;
 
 /// Maximum concurrent searches and reservations per node, so that clients cannot overload the other regions.
@@ -36,21 +34,19 @@ pub(super) const SEARCHES_AT_ONCE_MAX: usize = 16;
 const OPTIONAL_WAIT_MAX: Duration = Duration::from_millis(300);
 
 const UNREACHABLE: &str = "cannot be reached; try again, or use another region";
+const MALFORMED: &str = "sent a malformed reply";
 
 /// The replies to one search, and the object that each has fetched.
 pub(super) type Replies = (Vec<KmipReply>, Vec<Option<pb::FetchedKmipObject>>);
 
 impl Handle {
-    /// Whether both this region and a peer merge searches, reserve names and forward changes.
+    /// Whether a peer is known to merge searches, reserve names and forward changes. Before it has responded to this
+    /// node, its stored coverage shows that.
     pub fn has_kmip_quorum_level(&self, state: &State, peer: &RegionName) -> bool {
-        state.has_level(KMIP_QUORUM_LEVEL)
-            && (state.kmip_region(peer).is_some() || self.feature_level(peer) >= Some(KMIP_QUORUM_LEVEL))
-    }
-
-    /// Whether this region or a peer is below [`KMIP_QUORUM_LEVEL`]. A peer with an unknown level does not count.
-    pub(super) fn lacks_kmip_quorum_level(&self, state: &State, peer: &RegionName) -> bool {
-        !self.has_kmip_quorum_level(state, peer)
-            && (!state.has_level(KMIP_QUORUM_LEVEL) || self.feature_level(peer).is_some())
+        match self.feature_level(peer) {
+            Some(_) => self.has_responded(peer),
+            None => state.kmip_region(peer).is_some(),
+        }
     }
 
     /// Adds the matches that only `regions` have to the result of a Locate.
@@ -59,15 +55,11 @@ impl Handle {
     /// General Failure, if the result might omit an acknowledged object.
     pub async fn complete_kmip_search(
         &self,
-        mut regions: Vec<RegionName>,
+        regions: Vec<RegionName>,
         scope: Scope<'_>,
         payload: &Item,
         located: &mut Located,
     ) -> Result<(), Failure> {
-        // An older release can only confirm that nothing matches.
-        regions.retain(|region| {
-            located.matches.is_empty() || !self.lacks_kmip_quorum_level(scope.state, region)
-        });
         if regions.is_empty() {
             return Ok(());
         }
@@ -172,7 +164,6 @@ impl Handle {
     ) -> Result<Replies, Failure> {
         let state = scope.state;
         let name = scope.qualified_name();
-        let own = own_region(state)?;
         let _turn = self.shared.kmip_searches.acquire().await;
 
         let mut searches = JoinSet::new();
@@ -183,10 +174,9 @@ impl Handle {
         {
             silent.push((&peer.name, UNREACHABLE));
             let shared = Arc::clone(&self.shared);
-            let own = Arc::clone(own);
             let peer = Arc::clone(peer);
             let search = search.clone();
-            searches.spawn(async move { (search_peer(&shared, &own, &peer, search).await, peer) });
+            searches.spawn(async move { (search_peer(&shared, &peer, search).await, peer) });
         }
 
         let mut replies = Replies::default();
@@ -252,38 +242,29 @@ fn only_in(region: &RegionName) -> Failure {
 /// Returns the reply of one region, or the end of a sentence that says why there is none.
 async fn search_peer(
     shared: &Shared,
-    own: &Region,
     peer: &PeerRegion,
     search: pb::KmipSearch,
 ) -> Result<(KmipReply, Option<pb::FetchedKmipObject>), &'static str> {
-    let request = &pb::GreetRequest {
-        incarnation: own.incarnation.0.to_vec(),
-        kmip_search: Some(search),
+    let question = pb::SearchKmipRequest {
+        search: Some(search),
         ..Default::default()
     };
-    let response = call_promptly(
-        shared,
-        peer,
-        shared.limits.heartbeat_timeout,
-        |client| async move {
-            client
-                .max_decoding_message_size(FORWARDED_RESPONSE_BYTES_MAX)
-                .greet(request.clone())
-                .await
-        },
-    );
-    let response = response.await.ok_or(UNREACHABLE)?;
-    if problem_with(&response, own, peer).is_some() || shared.heartbeats.is_rolled_back(peer) {
-        return Err("was restored or rolled back, or must be paired again");
-    }
-    let found = match response.feature_level {
-        // Such a region has no objects, and its release may not know the search.
-        ..KMIP_LEVEL => pb::KmipMatches {
-            is_complete: true,
-            ..Default::default()
-        },
-        _ => response.kmip_matches.ok_or("is fenced")?,
-    };
+    let found = ask(shared, peer, question, shared.limits.heartbeat_timeout)
+        .await
+        .map_err(|error| {
+            tracing::debug!(peer = %peer.name, %error, "failed to search the peer's KMIP objects");
+            match error {
+                ReplicationError::Fenced => "is fenced",
+                ReplicationError::TooOld { .. } => "must be upgraded",
+                ReplicationError::Refused(_) | ReplicationError::RolledBack => {
+                    "was restored or rolled back, or must be paired again"
+                }
+                _ => UNREACHABLE,
+            }
+        })?
+        .matches
+        .ok_or(MALFORMED)?;
+
     let matches = found.objects.into_iter().map(|found| {
         Some(KmipMatch {
             created: Timestamp(found.creation_date),
@@ -295,7 +276,7 @@ async fn search_peer(
     });
     let reply = KmipReply {
         region: peer.name.clone(),
-        matches: matches.collect::<Option<_>>().ok_or("sent a malformed reply")?,
+        matches: matches.collect::<Option<_>>().ok_or(MALFORMED)?,
         is_complete: found.is_complete,
         coverage: found
             .coverage
@@ -326,8 +307,7 @@ pub(super) async fn record_coverage(
 
     let state = shared.region.state();
     let deadline = Instant::now() + shared.limits.heartbeat_timeout;
-    if state.has_level(KMIP_QUORUM_LEVEL)
-        && state.needs_kmip_coverage(&command)
+    if state.needs_kmip_coverage(&command)
         && let Err(error) = propose(shared, Command::RecordKmipCoverage(command), deadline).await
     {
         tracing::warn!(peer = %peer.name, %error, "failed to record the peer region's KMIP coverage");

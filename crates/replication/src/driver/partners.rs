@@ -6,11 +6,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use kms_domain::State;
-use kms_domain::feature_level::{PEER_BLOCKS_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{GrantId, RegionName};
+use kms_proto::floor::is_below_floor;
 use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;
 
@@ -85,29 +85,34 @@ impl Handle {
         self.shared.partners.contains(peer)
     }
 
-    /// Whether a peer may respond: it is not declared lost, and its heartbeats have not been failing for seconds. A failure
-    /// of the first heartbeat is not enough, because that tries only one of the peer's nodes.
+    /// Whether a peer may respond: it is not declared lost or too old, and its heartbeats have not been failing for seconds.
+    /// A failure of the first heartbeat is not enough, because that tries only one of the peer's nodes.
     pub fn may_reach(&self, peer: &RegionName) -> bool {
         let has_failed = self
             .heartbeat(peer)
             .is_some_and(|last| last.problem.is_some() && last.silent_for >= UNREACHABLE_AFTER);
-        !has_failed && !self.shared.region.state().is_lost(peer)
+        !has_failed && !self.is_below_floor(peer) && !self.shared.region.state().is_lost(peer)
     }
 
-    /// Whether a peer's heartbeats have been failing for seconds, or since this node started.
+    /// Whether a peer is too old, or its heartbeats have been failing for seconds or since this node started.
     pub fn is_unreachable(&self, peer: &RegionName) -> bool {
-        self.heartbeat(peer).is_some_and(|last| {
-            last.problem.is_some()
-                && (last.last_response_at.is_none() || last.silent_for >= UNREACHABLE_AFTER)
-        })
+        self.is_below_floor(peer)
+            || self.heartbeat(peer).is_some_and(|last| {
+                last.problem.is_some()
+                    && (last.last_response_at.is_none() || last.silent_for >= UNREACHABLE_AFTER)
+            })
+    }
+
+    fn is_below_floor(&self, peer: &RegionName) -> bool {
+        self.feature_level(peer).is_some_and(is_below_floor)
     }
 
     /// Returns each configured partner that is not retired, and whether the two regions are set up to exchange revocations.
     pub fn stand_in_partners(&self, state: &State) -> BTreeMap<String, bool> {
         let partners = &self.shared.partners;
         let is_set_up = |name| {
-            state.has_level(SHARED_REVOCATIONS_LEVEL)
-                && state.site(name).is_some()
+            state.site(name).is_some()
+                && !self.is_below_floor(name)
                 && partners.update(name, |partner| partner.ignores_revocations) == Some(false)
         };
         partners
@@ -194,21 +199,6 @@ impl Handle {
         }
         awaited
     }
-
-    /// Returns this region's part of the response to a partner's heartbeat.
-    pub(crate) fn revocations_for(
-        &self,
-        state: &State,
-        peer: &RegionName,
-        request: &pb::GreetRequest,
-    ) -> Option<pb::Revocations> {
-        self.is_partner(peer).then(|| pb::Revocations {
-            blocks_checksum: state.blocks_checksum(),
-            aliases_checksum: state.aliases_checksum(None),
-            aliases: super::peer_aliases::page(state, request),
-            disables: disables::linked_page(state, peer, request),
-        })
-    }
 }
 
 /// Processes a peer's heartbeat response, and proposes the disables in it if `proposes` is set. Returns
@@ -228,8 +218,7 @@ pub(super) async fn follow(
 
     let state = shared.region.state();
     if let Some(revocations) = &response.revocations {
-        is_current &= !state.has_level(PEER_BLOCKS_LEVEL)
-            || state.has_copies_of_blocks(peer, revocations.blocks_checksum);
+        is_current &= state.has_copies_of_blocks(peer, revocations.blocks_checksum);
     }
 
     let has_made_up = is_current
@@ -243,8 +232,7 @@ pub(super) async fn follow(
             .revocations
             .as_ref()
             .map(|revocations| revocations.aliases_checksum);
-        partner.ignores_revocations =
-            response.revocations.is_none() || response.feature_level < SHARED_REVOCATIONS_LEVEL;
+        partner.ignores_revocations = response.revocations.is_none();
         partner.lagging_since = (!is_current).then(|| partner.lagging_since.unwrap_or_else(Instant::now));
     });
     is_current

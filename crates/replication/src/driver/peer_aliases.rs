@@ -1,43 +1,37 @@
 //! Copies the stand-in partners' aliases of multi-Region and unprotected keys whenever a heartbeat shows another checksum.
 
 use super::Shared;
-use super::connection::call_promptly;
-use super::council::propose;
-use crate::key_name::{decode_key_name, encode_key_name};
-use crate::limits::RESPONSE_BYTES_MAX;
-use kms_domain::feature_level::PEER_ALIASES_LEVEL;
+use super::council::{CouncilError, propose};
+use super::questions::ask;
+use crate::ReplicationError;
+use crate::key_name::decode_key_name;
+use crate::recovery::rollback_detection::knows_of_own_rollback;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::model::rows::PeerRegion;
-use kms_domain::vocabulary::AliasName;
+use kms_domain::vocabulary::{AliasName, RegionName};
 use kms_domain::{Command, State};
 use kms_proto::internal::replication::v1 as pb;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
 
-const ALIASES_PER_PAGE: usize = 2_000;
-const PAGES_MAX: usize = 500;
+pub(crate) const ALIASES_PER_PAGE: usize = 2_000;
+const FULL_PAGES_MAX: usize = 500;
 const ALIASES_PER_COMMAND: usize = 200;
 
-/// Returns the page of this region's aliases that a heartbeat requests, if any.
-pub(super) fn page(state: &State, request: &pb::GreetRequest) -> Vec<pb::SharedAlias> {
-    request
-        .aliases_after
-        .iter()
-        .flat_map(|after| state.shared_aliases(decode(after).map(|(key, alias)| (key.account, alias))))
-        .take(ALIASES_PER_PAGE)
-        .map(|row| pb::SharedAlias {
-            alias: row.alias.to_string(),
-            key: Some(encode_key_name(&KeyName {
-                account: row.account,
-                key_id: row.key_id,
-            })),
-        })
-        .collect()
+/// Why the copy of a partner's aliases was not brought up to date.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum CopyError {
+    #[error(transparent)]
+    Fetch(#[from] ReplicationError),
+    #[error("the partner has more than {0} aliases")]
+    TooMany(usize),
+    #[error("cannot store them: {0}")]
+    Store(#[from] CouncilError),
 }
 
-fn decode(shared: &pb::SharedAlias) -> Option<(KeyName, AliasName)> {
+pub(crate) fn decode_alias(shared: &pb::SharedAlias) -> Option<(KeyName, AliasName)> {
     Some((decode_key_name(shared.key.as_ref())?, shared.alias.parse().ok()?))
 }
 
@@ -56,45 +50,48 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
                 continue;
             }
 
-            let copied = Box::pin(copy(&shared, &state, peer)).await;
-            if copied.is_none() {
-                tracing::warn!(partner = %peer.name, "failed to copy the partner's aliases; will retry");
+            if let Err(error) = Box::pin(copy(&shared, &state, peer)).await {
+                tracing::warn!(partner = %peer.name, %error, "failed to copy the partner's aliases; will retry");
             }
         }
     }
 }
 
 fn may_copy(shared: &Shared, state: &State, peer: &PeerRegion) -> bool {
-    // A lost region may have been restored, and know less than this copy does.
-    shared.region.leads() && state.has_level(PEER_ALIASES_LEVEL) && !state.is_lost(&peer.name)
+    // A lost region may have been restored, and know less than this copy does. A rolled-back one gets no answer.
+    shared.region.leads() && !state.is_lost(&peer.name) && !knows_of_own_rollback(state)
 }
 
-async fn copy(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option<()> {
-    let current = fetch(shared, state, peer).await?;
-    store(shared, state, peer, &current).await
-}
-
-/// Fetches the partner's aliases, page by page.
-async fn fetch(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option<BTreeSet<PeerAlias>> {
-    let mut current = BTreeSet::new();
-    let mut after = Some(pb::SharedAlias::default());
-    for _ in 0..PAGES_MAX {
-        let request = &pb::GreetRequest {
-            incarnation: state.region()?.incarnation.0.to_vec(),
-            aliases_after: after,
+async fn copy(shared: &Shared, state: &State, peer: &PeerRegion) -> Result<(), CopyError> {
+    let current = fetch(&peer.name, FULL_PAGES_MAX, |after| {
+        let question = pb::ListAliasesRequest {
+            after,
             ..Default::default()
         };
-        let response = call_promptly(shared, peer, shared.limits.region_timeout, |client| async move {
-            client
-                .max_decoding_message_size(RESPONSE_BYTES_MAX)
-                .greet(request.clone())
-                .await
-        });
-        let page = response.await?.revocations?.aliases;
+        ask(shared, peer, question, shared.limits.region_timeout)
+    })
+    .await?;
+    Ok(store(shared, state, peer, &current).await?)
+}
 
-        for (KeyName { account, key_id }, alias) in page.iter().filter_map(decode) {
+/// Fetches all of a partner's aliases. It never returns a part, because [`store`] would remove the rest.
+async fn fetch<Page>(
+    partner: &RegionName,
+    full_pages_max: usize,
+    page_after: impl Fn(Option<pb::SharedAlias>) -> Page,
+) -> Result<BTreeSet<PeerAlias>, CopyError>
+where
+    Page: Future<Output = Result<pb::ListAliasesResponse, ReplicationError>>,
+{
+    let mut current = BTreeSet::new();
+    let mut after = None;
+    for _ in 0..=full_pages_max {
+        let page = page_after(after).await?.aliases;
+        for shared in &page {
+            let (KeyName { account, key_id }, alias) =
+                decode_alias(shared).ok_or(ReplicationError::InvalidResponse("an alias is malformed"))?;
             current.insert(PeerAlias {
-                region: peer.name.clone(),
+                region: partner.clone(),
                 account,
                 alias,
                 key_id,
@@ -103,10 +100,10 @@ async fn fetch(shared: &Arc<Shared>, state: &State, peer: &PeerRegion) -> Option
 
         after = page.get(ALIASES_PER_PAGE - 1).cloned();
         if after.is_none() {
-            break;
+            return Ok(current);
         }
     }
-    Some(current)
+    Err(CopyError::TooMany(full_pages_max * ALIASES_PER_PAGE))
 }
 
 /// Makes the stored copy equal to `current`: removes the obsolete aliases, then adds the new ones.
@@ -115,7 +112,7 @@ async fn store(
     state: &State,
     peer: &PeerRegion,
     current: &BTreeSet<PeerAlias>,
-) -> Option<()> {
+) -> Result<(), CouncilError> {
     let stored: BTreeSet<PeerAlias> = state.peer_aliases(&peer.name).cloned().collect();
     for (aliases, removes) in [(&stored - current, true), (current - &stored, false)] {
         for batch in Vec::from_iter(aliases).chunks(ALIASES_PER_COMMAND) {
@@ -123,10 +120,42 @@ async fn store(
                 aliases: batch.to_vec(),
                 removes,
             });
-            propose(shared, command, Instant::now() + shared.limits.region_timeout)
-                .await
-                .ok()?;
+            propose(shared, command, Instant::now() + shared.limits.region_timeout).await?;
         }
     }
-    Some(())
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key_name::encode_key_name;
+
+    /// Fetches a list of `count` aliases with a limit of two full pages.
+    async fn fetch_list_of(count: usize) -> Result<usize, CopyError> {
+        let key = KeyName {
+            account: "123456789012".parse().unwrap(),
+            key_id: kms_domain::vocabulary::KeyId::multi_region([1; 16]),
+        };
+        let page_after = |after: Option<pb::SharedAlias>| {
+            let aliases = (0..count)
+                .map(|number| format!("alias/{number:05}"))
+                .filter(|alias| after.as_ref().is_none_or(|after| *alias > after.alias))
+                .take(ALIASES_PER_PAGE)
+                .map(|alias| pb::SharedAlias {
+                    alias,
+                    key: Some(encode_key_name(&key)),
+                })
+                .collect();
+            std::future::ready(Ok(pb::ListAliasesResponse { aliases }))
+        };
+        Ok(fetch(&"eu-west-1".parse().unwrap(), 2, page_after).await?.len())
+    }
+
+    #[tokio::test]
+    async fn page_limit_is_not_taken_for_the_end_of_the_list() {
+        assert_eq!(fetch_list_of(0).await, Ok(0));
+        assert_eq!(fetch_list_of(4_000).await, Ok(4_000));
+        assert_eq!(fetch_list_of(6_001).await, Err(CopyError::TooMany(4_000)));
+    }
 }

@@ -2,9 +2,9 @@
 
 use super::council::propose;
 use super::{Shared, idle_scan_interval};
-use kms_domain::feature_level::{PROTECTION_LEVEL, SHARED_GRANTS_LEVEL};
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::{PauseGrants, ProtectKeys};
+use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
     let mut scanned_at = Instant::now();
     loop {
         sleep(shared.limits.poll_interval).await;
-        follow_peer_levels(&shared).await;
+        resume_grants(&shared).await;
 
         let state = shared.region.state();
         let accounts: Vec<_> = state.protected_accounts().cloned().collect();
@@ -69,45 +69,47 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
     }
 }
 
-/// Pauses the replication of grants to each peer that reports too low a feature level, and resumes it after the
-/// peer's upgrade.
-async fn follow_peer_levels(shared: &Shared) {
-    let state = shared.region.state();
-    let has_protection =
-        state.protected_accounts().next().is_some() || state.protected_key_regions().next().is_some();
-    if !shared.region.leads() || !state.has_level(SHARED_GRANTS_LEVEL) || !has_protection {
+/// Resumes the replication of grants to each peer that has been upgraded. Release 0.6.0 paused it for older peers, and
+/// the state still records that.
+async fn resume_grants(shared: &Shared) {
+    if !shared.region.leads() {
         return;
     }
 
-    let changes: Vec<PauseGrants> = state
+    let state = shared.region.state();
+    let paused: Vec<_> = state
         .sites()
-        .filter_map(|peer| {
-            let pauses = shared.heartbeats.of(&peer.name)?.feature_level()? < SHARED_GRANTS_LEVEL;
-            let is_paused = !state.shares_grants_with(&peer.name);
-            let peer = peer.name.clone();
-            (pauses != is_paused).then_some(PauseGrants { peer, pauses })
-        })
+        .filter(|peer| !state.shares_grants_with(&peer.name))
         .collect();
-    for change in changes {
-        let deadline = Instant::now() + shared.limits.region_timeout;
-        if let Err(error) = propose(shared, Command::PauseGrants(change), deadline).await {
-            tracing::warn!(%error, "failed to record whether a peer can receive grants; will retry");
+    for peer in paused {
+        if !responds(shared, peer) {
+            continue;
+        }
+
+        let command = Command::PauseGrants(PauseGrants {
+            peer: peer.name.clone(),
+            pauses: false,
+        });
+        if let Err(error) = propose(shared, command, Instant::now() + shared.limits.region_timeout).await {
+            tracing::warn!(peer = %peer.name, %error, "failed to resume the replication of grants; will retry");
         }
     }
 }
 
-/// Whether every member that is not lost responds and has the feature level. A restored region needs them all to confirm
-/// a conversion.
+/// Whether every member that is not lost responds. A restored region needs them all to confirm a conversion.
 fn may_convert(shared: &Shared, state: &State) -> bool {
-    let mut members = state
+    state
         .peers()
-        .filter(|peer| state.is_member(&peer.name) && !state.is_lost(&peer.name));
-    members.all(|peer| {
-        shared
-            .heartbeats
-            .of(&peer.name)
-            .is_some_and(|last| last.problem.is_none() && last.feature_level() >= Some(PROTECTION_LEVEL))
-    })
+        .filter(|peer| state.is_member(&peer.name) && !state.is_lost(&peer.name))
+        .all(|peer| responds(shared, peer))
+}
+
+/// Whether the peer has answered the last heartbeat, at a served level.
+fn responds(shared: &Shared, peer: &PeerRegion) -> bool {
+    shared
+        .heartbeats
+        .of(&peer.name)
+        .is_some_and(|last| last.problem.is_none())
 }
 
 /// Grants do not count, because they are shipped last and may be waiting for this task.

@@ -19,6 +19,7 @@ use tonic::transport::Channel;
 use super::Shared;
 use super::batch::{Batch, Shipped, build_batch};
 use super::connection::call_with_timeout;
+use super::peer_levels::served_level;
 use super::schedule::RecordResult;
 use crate::ReplicationError;
 use crate::peer_metrics::PeerMetrics;
@@ -57,8 +58,11 @@ pub(crate) async fn send_batch(
         connection,
     };
 
-    let heartbeat = shared.heartbeats.of(&peer.name);
-    let peer_level = heartbeat.and_then(|heartbeat| heartbeat.feature_level());
+    let peer_level = match served_level(&shared, &peer, &client, shared.limits.call_timeout).await {
+        Ok(level) => level,
+        Err(error) => return failed(error),
+    };
+
     let building = {
         let shared = Arc::clone(&shared);
         let peer = Arc::clone(&peer);
@@ -159,10 +163,6 @@ async fn record_receipts(
     let reseal = HpkeReseal::new(state, shared.key_ring.as_ref());
     for (shipped, response) in shipped.into_iter().zip(responses) {
         match receipt_of(&shipped, &response, state, peer, &reseal) {
-            Ok(receipt) if shipped.is_partial => {
-                PeerMetrics::of(&peer.name).acknowledged(receipt_name(&receipt));
-                results.push((shipped.record, RecordResult::Stuck(shipped.version)));
-            }
             Ok(receipt) => {
                 PeerMetrics::of(&peer.name).acknowledged(receipt_name(&receipt));
                 let shared = Arc::clone(shared);
@@ -212,7 +212,7 @@ fn receipt_of(
     let possession = response.possession.as_ref().and_then(decode_possession);
     if receipt.is_unproven_request(state, peer, &possession.map(Box::new), reseal) {
         return Err(ReplicationError::InvalidResponse(
-            "the region asks for key material without proving that it has a copy: upgrade it if it runs release 0.5.0",
+            "the region asks for key material without proving that it has a copy",
         ));
     }
     Ok(receipt)

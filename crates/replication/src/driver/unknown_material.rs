@@ -4,6 +4,7 @@
 //! the key. The difference matters, because a caller may discard a ciphertext that is reported as invalid.
 //! Only the key's other copies can settle it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::model::key::KeyName;
@@ -12,6 +13,7 @@ use kms_proto::internal::replication::v1 as pb;
 use tokio::task::JoinSet;
 
 use super::Handle;
+use super::questions::ask;
 use crate::key_name::encode_key_name;
 
 /// Maximum concurrent checks per node, so that a flood of corrupt ciphertexts cannot use up the other
@@ -31,38 +33,47 @@ impl Handle {
         wait_max: Duration,
     ) -> bool {
         let shared = &self.shared;
-        let clients: Option<Vec<_>> = regions
+        let state = shared.region.state();
+        let peers: Option<Vec<_>> = regions
             .iter()
-            .map(|region| shared.heartbeats.client_of(region))
+            .map(|region| {
+                shared
+                    .heartbeats
+                    .client_of(region)
+                    .and(state.peer(region).cloned())
+            })
             .collect();
-        let Some((clients, own)) = clients.zip(shared.region.state().region().cloned()) else {
+        let Some(peers) = peers else {
             return false;
         };
 
-        let request = pb::GreetRequest {
-            incarnation: own.incarnation.0.to_vec(),
+        let question = pb::CheckMaterialRequest {
             key: Some(encode_key_name(key)),
             material_id: material.0.to_vec(),
             ..Default::default()
         };
+        let timeout = wait_max.min(shared.limits.heartbeat_timeout);
         let all_lack = async {
             let _turn = shared.inquiries.acquire().await;
             let mut calls = JoinSet::new();
-            for mut client in clients {
-                let request = request.clone();
-                calls.spawn(async move { client.greet(request).await });
+            for peer in peers {
+                let shared = Arc::clone(shared);
+                let question = question.clone();
+                calls.spawn(async move {
+                    ask(&shared, &peer, question, timeout).await.inspect_err(
+                        |error| tracing::debug!(peer = %peer.name, %error, "failed to ask about a key material"),
+                    )
+                });
             }
 
-            while let Some(response) = calls.join_next().await {
-                if !matches!(response, Ok(Ok(response)) if response.get_ref().lacks_material) {
+            while let Some(answer) = calls.join_next().await {
+                if !matches!(answer, Ok(Ok(answer)) if answer.lacks_material) {
                     return false;
                 }
             }
             true
         };
 
-        tokio::time::timeout(wait_max.min(shared.limits.heartbeat_timeout), all_lack)
-            .await
-            .unwrap_or(false)
+        tokio::time::timeout(timeout, all_lack).await.unwrap_or(false)
     }
 }

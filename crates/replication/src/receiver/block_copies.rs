@@ -1,6 +1,7 @@
 //! Stores a copy of a peer region's blocks (deny list entries), and returns it after that region is restored.
 
-use kms_domain::feature_level::PEER_BLOCKS_LEVEL;
+use std::sync::Arc;
+
 use kms_domain::limits::{BLOCKS_MAX, BLOCKS_PER_COMMAND_MAX, PEER_BLOCK_TEXT_BYTES_MAX};
 use kms_domain::model::command::{RestoreBlocks, UpdatePeerBlocks};
 use kms_domain::model::identity::Block;
@@ -11,7 +12,9 @@ use kms_proto::internal::replication::v1 as pb;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Admitted, Receiver};
+use super::admission::Admitted;
+use super::{Caller, Receiver};
+use crate::access::Condition;
 use crate::block_copy::{decode_copy, encode_copy};
 use crate::recovery::peer_log_positions::PeerLogPosition;
 use crate::recovery::rollback_detection::LogPosition;
@@ -19,25 +22,21 @@ use crate::recovery::rollback_detection::LogPosition;
 impl Receiver {
     pub(super) async fn update_block_copies(
         &self,
-        Admitted { mut state, peer, .. }: Admitted,
+        admitted: &Admitted<'_>,
         request: &pb::CopyBlocksRequest,
-        deadline: Instant,
     ) -> Result<pb::CopyBlocksResponse, Status> {
-        if !state.has_level(PEER_BLOCKS_LEVEL) {
-            let text = format!("storing a peer's deny list needs feature level {PEER_BLOCKS_LEVEL}");
-            return Err(Status::failed_precondition(text));
-        }
-        let mut update = decode_update(&peer, request)
+        let Caller { state, peer, .. } = &admitted.caller;
+        let mut state = Arc::clone(state);
+        let deadline = admitted.deadline;
+
+        let mut update = decode_update(peer, request)
             .ok_or_else(|| Status::invalid_argument("the deny list entries are malformed or too numerous"))?;
         // A region that was rolled back lacks its newest blocks, and would discard exactly those.
-        if !update.discard.is_empty() && self.is_rolled_back(&peer, request) {
+        if !update.discard.is_empty() && self.is_rolled_back(peer, request) {
             update.discard.clear();
         }
         // The copies are stored last, because they record that their blocks have been adopted.
-        let is_partner = self
-            .driver
-            .as_ref()
-            .is_some_and(|driver| driver.is_partner(&peer.name));
+        let is_partner = !self.applies(Condition::NotPartner, &admitted.caller);
         let blocks: Vec<Block> = update
             .store
             .iter()
@@ -66,7 +65,7 @@ impl Receiver {
         let present = state
             .peer_blocks(&peer.name)
             .filter(|copy| copy.incarnation == peer.incarnation);
-        let former = state.former_blocks_of(&peer).take(BLOCKS_PER_COMMAND_MAX);
+        let former = state.former_blocks_of(peer).take(BLOCKS_PER_COMMAND_MAX);
         Ok(pb::CopyBlocksResponse {
             tags: present.map(|copy| copy.tag.to_vec()).collect(),
             former: former.map(|copy| encode_copy(copy)).collect(),

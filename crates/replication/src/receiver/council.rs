@@ -1,6 +1,8 @@
 //! The acceptor role of the council's Paxos protocol, and the verification of resolutions. A promise or vote
 //! is committed to this region's log before it is returned.
 
+use std::sync::Arc;
+
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, consent_fields, motion_digest, vote_fields};
 use kms_domain::council::check_admission;
@@ -15,7 +17,8 @@ use pb::council_request::{Accept, Question, Survey};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Admitted, Receiver};
+use super::admission::Admitted;
+use super::{Caller, Receiver};
 use crate::key_name::{decode_key_name, encode_key_name};
 use crate::key_ring::KeyRing;
 use crate::recovery::inventory::scan;
@@ -29,40 +32,27 @@ const SURVEYED_COPIES_MAX: usize = 10_000;
 impl Receiver {
     pub(super) async fn handle_council(
         &self,
-        admitted: Admitted,
+        admitted: &Admitted<'_>,
         question: Option<Question>,
-        deadline: Instant,
     ) -> Result<pb::CouncilResponse, Status> {
-        let Admitted { state, peer, .. } = admitted;
+        let Caller { state, peer, .. } = &admitted.caller;
+        let deadline = admitted.deadline;
         let ballot = |round| BallotId {
             round,
             region: peer.name.clone(),
         };
 
         let command = match question {
-            Some(Question::ResolutionsAfter(number)) => return Ok(resolutions_after(&state, number)),
+            Some(Question::ResolutionsAfter(number)) => return Ok(resolutions_after(state, number)),
             Some(Question::Prepare(prepare)) => Command::PledgeBallot(PledgeBallot {
                 number: prepare.number,
                 ballot: ballot(prepare.round),
             }),
-            Some(Question::Survey(survey)) => {
-                if !state.is_member(&peer.name) {
-                    return Err(Status::permission_denied(
-                        "only council members may list key copies",
-                    ));
-                }
-                return survey_copies(&state, &survey);
-            }
+            Some(Question::Survey(survey)) => return survey_copies(state, &survey),
             Some(Question::Inventory(site)) => {
-                if !state.is_member(&peer.name) {
-                    return Err(Status::permission_denied(
-                        "only council members may list a site's keys",
-                    ));
-                }
-
                 let site = site.parse::<RegionName>();
                 let site = site.map_err(|error| Status::invalid_argument(error.to_string()))?;
-                let inventory = scan(state, site, peer.name.clone())
+                let inventory = scan(Arc::clone(state), site, peer.name.clone())
                     .await
                     .map_err(Status::internal)?;
                 return Ok(pb::CouncilResponse {
@@ -70,11 +60,11 @@ impl Receiver {
                     ..Default::default()
                 });
             }
-            Some(Question::Decided(resolution)) => return self.adopt(&state, &resolution, deadline).await,
-            Some(Question::Admission(accept)) => return self.consent(&state, &accept),
+            Some(Question::Decided(resolution)) => return self.adopt(state, &resolution, deadline).await,
+            Some(Question::Admission(accept)) => return self.consent(state, &accept),
             Some(Question::Accept(accept)) => {
                 let motion = motion_of(&accept)?;
-                let cluster = &Self::bootstrapped(&state)?.cluster;
+                let cluster = &Self::bootstrapped(state)?.cluster;
                 if !all_have_consented(cluster, accept.number, &motion, state.council()) {
                     return Ok(refusal(
                         "a consent in the proposed resolution has an invalid signature",
@@ -89,7 +79,7 @@ impl Receiver {
             None => return Err(Status::invalid_argument("the council request is empty")),
         };
 
-        self.commit_promise_or_vote(&state, command, deadline).await
+        self.commit_promise_or_vote(state, command, deadline).await
     }
 
     /// Commits a promise or a vote to this region's log. Signs a vote only if the state machine has cast it.

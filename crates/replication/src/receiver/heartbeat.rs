@@ -2,49 +2,55 @@
 
 use std::sync::Arc;
 
-use kms_domain::State;
-use kms_domain::feature_level::KMIP_QUORUM_LEVEL;
-use kms_domain::model::rows::PeerRegion;
-use kms_domain::recovery::FenceReason;
-use kms_domain::vocabulary::MaterialId;
+use kms_domain::model::rows::Region;
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::encode_resolution;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
-use super::Receiver;
-use crate::calling_region::pinned_region;
-use crate::driver::disables::kmip_page;
-use crate::key_name::decode_key_name;
+use super::{Caller, Receiver};
+use crate::access::{Condition, Topic};
+use crate::driver::disables::{kmip_page, linked_page};
 use crate::kmip_messages::encode_own;
 use crate::recovery::dismissal;
-use crate::recovery::rollback_detection::{LogPosition, record_rollback_report, rollback_reporter};
-use crate::{ReplicationError, endpoints};
+use crate::recovery::rollback_detection::{
+    LogPosition, knows_of_own_rollback, record_rollback_report, rollback_reporter,
+};
+use crate::{ReplicationError, endpoints, heartbeat_questions};
 
 impl Receiver {
     /// Builds the response from a linearizable read, so only a region with a quorum responds.
-    ///
-    /// Unlike other calls, a heartbeat is accepted even if the caller has pinned another incarnation of this
-    /// region, because the response is how the caller detects that.
     pub(super) async fn handle_heartbeat(
         &self,
         request: &Request<pb::GreetRequest>,
     ) -> Result<pb::GreetResponse, Status> {
+        let message = request.get_ref();
+        let question = heartbeat_questions::topic_of(message);
+        let _permit = self.permit_for(question.unwrap_or(Topic::Heartbeat))?;
         let identity = Self::identity(request)?;
+
         // Fail before the caller times out, so that it can report the lack of a quorum.
         let deadline = Instant::now() + self.limits.heartbeat_timeout / 2;
         let index_before = self.region.applied_index();
         let state = self.confirmed_state(deadline).await?;
-        let message = request.get_ref();
 
         // An unpaired caller has no pinned CA, but has a certificate of this cluster for its region's name.
         let notice = dismissal::notice(&state, &identity.region, &message.incarnation);
-        let peer = match pinned_region(&state, identity) {
-            Ok(peer) => peer,
-            Err(refusal) => return notice.ok_or(refusal),
+        // A heartbeat names only the caller's incarnation. The caller compares this region's in the response.
+        let caller = Self::caller(Arc::clone(&state), identity, |route| {
+            message.incarnation == route.from.incarnation.0
+        });
+        let caller = match caller {
+            Ok(caller) => caller,
+            Err(refusal) => {
+                return notice
+                    .filter(|_| Topic::Dismissal.is_served_despite(Condition::Unpaired))
+                    .ok_or(refusal);
+            }
         };
-        let notice = notice.unwrap_or_default();
-        let region = Arc::clone(Self::bootstrapped(&state)?);
+        self.check_access(&caller, Topic::Heartbeat).await?;
+        let peer = &caller.peer;
+        let region = Self::bootstrapped(&state)?;
 
         let position = LogPosition::of(self.region.as_ref());
         if let Some(known) = &message.known_position
@@ -55,48 +61,42 @@ impl Receiver {
             record_rollback_report(self.region.as_ref(), &self.clock, &state, witness).await;
         }
 
-        if let Err(error) = self.store_endpoints(&state, &peer, message, deadline).await {
+        if let Err(error) = self.store_endpoints(&caller, message, deadline).await {
             tracing::warn!(peer = %peer.name, %error, "failed to record the peer region's endpoints");
         }
 
-        let replaced_by = state.replaced_by(&peer.name, &message.incarnation);
-        let sought =
-            decode_key_name(message.key.as_ref()).zip(message.material_id.as_slice().try_into().ok());
-        let kmip_matches = match message.kmip_search.clone() {
-            Some(search) if !region.fenced && state.shares_with(&peer) => Some(
-                self.search_kmip(Arc::clone(&state), Arc::clone(&peer), search)
-                    .await?,
-            ),
-            _ => None,
-        };
+        let serves = |topic| self.obstacle(&caller, topic).is_none();
+        let mut response = self.describe_region(&caller, region, position);
+        if let Some(notice) = notice.filter(|_| serves(Topic::Dismissal)) {
+            response.dismissal = notice.dismissal;
+            response.replaced_by = notice.replaced_by;
+        }
+        if let Some(resolution) = state.replaced_by(&peer.name, &message.incarnation) {
+            response.replaced_by = encode_resolution(resolution);
+        }
+        if serves(Topic::PartnerState) {
+            response.revocations = Some(pb::Revocations {
+                blocks_checksum: state.blocks_checksum(),
+                aliases_checksum: state.aliases_checksum(None),
+                disables: linked_page(&state, &peer.name, message),
+                ..Default::default()
+            });
+        }
+        if serves(Topic::KmipState) && question.is_none() {
+            response.kmip_coverage = encode_own(region, Some(state.kmip_coverage(index_before)), None);
+            response.kmip_disables = kmip_page(&state, &peer.name, message);
+        }
 
-        let reports_coverage =
-            state.has_level(KMIP_QUORUM_LEVEL) && message.kmip_search.is_none() && state.shares_with(&peer);
-        let kmip_coverage = if reports_coverage {
-            encode_own(&region, Some(state.kmip_coverage(index_before)), None)
-        } else {
-            Vec::new()
-        };
+        if let Some(topic) = question {
+            heartbeat_questions::answer(self, &caller, topic, message, &mut response).await?;
+        }
+        Ok(response)
+    }
 
-        Ok(pb::GreetResponse {
-            kmip_matches,
-            revocation_lists: missing_revocation_lists(&state, message),
-            kmip_coverage,
-            kmip_disables: kmip_page(&state, &peer.name, message),
-            revocations: self
-                .driver
-                .as_ref()
-                .and_then(|driver| driver.revocations_for(&state, &peer.name, message)),
-            known_keys: message
-                .keys_to_adopt
-                .iter()
-                .filter(|key| {
-                    state.shares_with(&peer)
-                        && decode_key_name(Some(key)).is_some_and(|key| state.knows_key_id(&key))
-                })
-                .cloned()
-                .collect(),
-            lacks_material: sought.is_some_and(|(key, id)| state.material(&key, &MaterialId(id)).is_none()),
+    /// Returns the part of a response that every paired region gets.
+    fn describe_region(&self, caller: &Caller, region: &Region, position: LogPosition) -> pb::GreetResponse {
+        let Caller { state, peer, .. } = caller;
+        pb::GreetResponse {
             responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),
                 incarnation: region.incarnation.0.to_vec(),
@@ -116,49 +116,30 @@ impl Receiver {
                 .map(|newest| newest.digest.to_vec())
                 .unwrap_or_default(),
             pending_records: Some(state.pending_record_count(&peer.name) as u64),
-            has_former_blocks: state.former_blocks_of(&peer).next().is_some(),
-            position: Some(position.signed(&region, self.key_ring.as_ref())),
-            is_rolled_back: state.fence_reason() == Some(FenceReason::NewIncarnation)
-                && region.dismissed_by.is_none(),
-            replaced_by: replaced_by.map_or(notice.replaced_by, encode_resolution),
-            dismissal: notice.dismissal,
+            has_former_blocks: state.former_blocks_of(peer).next().is_some(),
+            position: Some(position.signed(region, self.key_ring.as_ref())),
+            is_rolled_back: knows_of_own_rollback(state),
             trail_heads: self
                 .witness
                 .as_ref()
                 .map(|witness| witness.trail_heads())
                 .unwrap_or_default(),
-        })
+            ..Default::default()
+        }
     }
 
     /// Stores the endpoints in a heartbeat if they are new. After a failure, the next heartbeat repeats them.
     async fn store_endpoints(
         &self,
-        state: &State,
-        peer: &PeerRegion,
+        caller: &Caller,
         heartbeat: &pb::GreetRequest,
         deadline: Instant,
     ) -> Result<(), ReplicationError> {
-        let is_rolled_back = self
-            .driver
-            .as_ref()
-            .is_some_and(|driver| driver.is_rolled_back(peer));
-        match endpoints::newer_of_peer(state, peer, heartbeat)? {
-            Some(list) if !is_rolled_back => {
+        match endpoints::newer_of_peer(&caller.state, &caller.peer, heartbeat)? {
+            Some(list) if !self.applies(Condition::RolledBack, caller) => {
                 endpoints::store(self.region.as_ref(), &self.clock, list, deadline).await
             }
             _ => Ok(()),
         }
     }
-}
-
-/// Returns the revocation lists that the caller lacks, or none if its heartbeat does not say which it has.
-fn missing_revocation_lists(state: &State, heartbeat: &pb::GreetRequest) -> Vec<Vec<u8>> {
-    let Some(known_ids) = &heartbeat.known_revocation_lists else {
-        return Vec::new();
-    };
-    state
-        .revocation_lists()
-        .filter(|list| !known_ids.as_chunks().0.contains(&list.id))
-        .map(|list| list.der.to_vec())
-        .collect()
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use kms_domain::Row;
 use kms_domain::model::key::Key;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::multi_region::{KmipMatch, Reseal};
-use kms_domain::{Row, State};
 use kms_kmip::Scope;
 use kms_kmip::ttlv::Item;
 use kms_proto::internal::replication::v1 as pb;
@@ -13,7 +13,7 @@ use kms_raft::encode_row;
 use prost::Message;
 use tonic::Status;
 
-use super::Receiver;
+use super::{Caller, Receiver};
 use crate::KeyRing;
 use crate::kmip_messages::{binding_of, digest_of};
 use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
@@ -22,17 +22,19 @@ use crate::reseal::HpkeReseal;
 /// The matches beyond those that the caller needs, because it discards the ones that it knows to be outdated.
 const SPARE_MATCHES: usize = 64;
 
-/// Leaves room for the rest of the heartbeat response. It fits about 60,000 matches.
+/// Leaves room for the rest of the response. It fits about 60,000 matches.
 const MATCHES_BYTES_MAX: usize = FORWARDED_RESPONSE_BYTES_MAX - (512 << 10);
 
 impl Receiver {
     /// Runs the search on a thread of its own, because it may examine a whole scope.
-    pub(super) async fn search_kmip(
+    pub(crate) async fn answer_kmip_search(
         &self,
-        state: Arc<State>,
-        peer: Arc<PeerRegion>,
-        search: pb::KmipSearch,
-    ) -> Result<pb::KmipMatches, Status> {
+        caller: &Caller,
+        request: pb::SearchKmipRequest,
+    ) -> Result<pb::SearchKmipResponse, Status> {
+        let search = request.search.unwrap_or_default();
+        let state = Arc::clone(&caller.state);
+        let peer = Arc::clone(&caller.peer);
         let key_ring = Arc::clone(&self.key_ring);
         let now = (self.clock)();
         let run = move || {
@@ -44,10 +46,14 @@ impl Receiver {
             };
             find_matches(scope, &peer, &search, key_ring.as_ref())
         };
-        tokio::task::spawn_blocking(run)
+
+        let matches = tokio::task::spawn_blocking(run)
             .await
             .map_err(|_| Status::internal("the KMIP search was interrupted"))?
-            .ok_or_else(|| Status::invalid_argument("the KMIP search is malformed"))
+            .ok_or_else(|| Status::invalid_argument("the KMIP search is malformed"))?;
+        Ok(pb::SearchKmipResponse {
+            matches: Some(matches),
+        })
     }
 }
 

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::model::command::RecordDismissal;
 use kms_domain::model::council::Resolution;
 use kms_domain::model::rows::Region;
@@ -17,7 +16,6 @@ use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_resolution, encode_resolution};
 use tokio::time::Instant;
 
-use super::rollback_detection::record_rollback_report;
 use crate::driver::Shared;
 use crate::driver::council::propose;
 use crate::receiver::verify;
@@ -42,8 +40,8 @@ pub(crate) fn notice(state: &State, caller: &RegionName, incarnation: &[u8]) -> 
     let (loss, dismissal) = state.loss_and_dismissal(caller, incarnation)?;
     let own = state.region()?;
 
-    // Older versions know only `replaced_by`, and believe a sole peer. After break-glass, the two sides of
-    // a split brain could fence each other that way.
+    // A region that is too old must still fence itself. It may know only `replaced_by`, and believe a sole peer.
+    // After break-glass, the two sides of a split brain could fence each other that way.
     let replaced_by = if dismissal.motion.is_break_glass() {
         Vec::new()
     } else {
@@ -85,9 +83,6 @@ pub(crate) async fn follow(shared: &Shared, peer: &RegionName, response: &pb::Gr
     let most_peers_agree = shared.dismissal_reporters.add(&state, peer);
     if !most_peers_agree && !is_proof(&state, own, &loss, &dismissal) {
         return;
-    }
-    if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
-        return record_rollback_report(shared.region.as_ref(), &shared.clock, &state, &own.name).await;
     }
 
     let resolution = dismissal.number;

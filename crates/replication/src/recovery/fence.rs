@@ -39,7 +39,7 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
         let is_up_to_date =
             |response: &HeartbeatResponse| response.newest_resolution == newest || !state.is_member(region);
         response.is_some_and(|response| {
-            is_up_to_date(&response) && response.pending_records == Some(0) && !response.has_former_blocks
+            is_up_to_date(&response) && response.pending_records == 0 && !response.has_former_blocks
         })
     };
 
@@ -48,11 +48,8 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
         let was_lost_last = state
             .newest_loss()
             .is_some_and(|loss| loss.motion.leaves_out(region));
-        let responds = shared
-            .heartbeats
-            .of(region)
-            .is_some_and(|last| last.problem.is_none());
-        state.is_awaiting_its_keys() && state.is_member(region) && (responds || !was_lost_last)
+        let is_running = shared.heartbeats.of(region).is_some_and(|last| last.is_running());
+        state.is_awaiting_its_keys() && state.is_member(region) && (is_running || !was_lost_last)
     };
     let is_awaited = |region: &RegionName| !state.is_lost(region) || may_have_returned(region);
 

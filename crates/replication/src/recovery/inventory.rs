@@ -35,7 +35,7 @@ impl Handle {
     /// Fetches the inventory of a paired region, and adds the keys whose remaining copies are unusable.
     ///
     /// # Errors
-    /// [`CouncilError::Refused`] if a site that is not lost does not respond, or runs a release before 0.6.0.
+    /// [`CouncilError::Refused`] if a site that is not lost does not respond.
     pub async fn inventory_of(
         &self,
         state: &Arc<State>,

@@ -229,10 +229,8 @@ async fn survey(
             listing.push(key, &member.region, copy.takes_role);
         }
 
-        if let Some(orphans) = page.orphan_count
-            && listing.may_end(extent)
-        {
-            listing.sampled_orphans = orphans;
+        if listing.may_end(extent) {
+            listing.sampled_orphans = page.orphan_count();
             return Ok(listing);
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kms_crypto::Fields;
 use kms_crypto::region::{RegionVerifyingKey, Signature, log_position_fields};
-use kms_domain::feature_level::{READMISSION_LEVEL, SIGNED_ROLLBACK_LEVEL};
 use kms_domain::model::rows::Region;
+use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
@@ -97,6 +97,11 @@ impl From<&pb::LogPosition> for LogPosition {
     }
 }
 
+/// Whether this region has fenced itself because it was rolled back or replaced.
+pub(crate) fn knows_of_own_rollback(state: &State) -> bool {
+    state.fence_reason() == Some(FenceReason::NewIncarnation) && state.dismissed_by().is_none()
+}
+
 /// Returns the region to which a rollback report is attributed. If `shown` has this region's own valid
 /// signature, that is this region, and the report is proof. Otherwise it is `from`, which could be lying.
 pub(crate) fn rollback_reporter<'a>(
@@ -104,10 +109,6 @@ pub(crate) fn rollback_reporter<'a>(
     from: &'a RegionName,
     shown: &pb::LogPosition,
 ) -> &'a RegionName {
-    if !state.has_level(SIGNED_ROLLBACK_LEVEL) {
-        return from;
-    }
-
     let signature = shown.signature.as_slice().try_into().ok().map(Signature);
     let signer = state.region().zip(signature).filter(|(own, signature)| {
         let key = RegionVerifyingKey::from_bytes(own.signing_public);
@@ -146,7 +147,7 @@ pub(crate) async fn record_rollback_report(
     let is_known = state
         .region()
         .is_some_and(|region| region.rollback_reporters.contains(by));
-    if is_known || !state.has_level(READMISSION_LEVEL) {
+    if is_known {
         return;
     }
     tracing::error!(

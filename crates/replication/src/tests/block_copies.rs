@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::feature_level::{KEPT_REVOCATIONS_LEVEL, PEER_BLOCKS_LEVEL};
-use kms_domain::model::command::{RaiseFeatureLevel, UpdatePeerBlocks};
+use kms_domain::model::command::UpdatePeerBlocks;
 use kms_domain::model::identity::{Block, IdentityId};
 use kms_domain::model::peer_blocks::PeerBlock;
 use kms_domain::model::recovery::Loss;
@@ -32,15 +31,6 @@ fn block(account: u32) -> Block {
     }
 }
 
-fn region(name: &str) -> Arc<TestRegion> {
-    let region = TestRegion::new(name);
-    let level = PEER_BLOCKS_LEVEL;
-    region
-        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-        .unwrap();
-    region
-}
-
 /// Pairs the regions, and starts a driver for `source` that copies only on request.
 async fn connect(source: &Arc<TestRegion>, peer: &Arc<TestRegion>) -> Handle {
     source.pin(peer, &[LIVE]);
@@ -65,7 +55,7 @@ fn copies(peer: &TestRegion, of: &TestRegion) -> usize {
 
 #[tokio::test]
 async fn forged_copy_is_discarded_and_not_enforced() {
-    let restored = region("us-east-1");
+    let restored = TestRegion::new("us-east-1");
     let row = Row::Region(Arc::new(Region {
         as_of: Some(Timestamp(1)),
         ..Region::clone(&restored.row())
@@ -73,17 +63,17 @@ async fn forged_copy_is_discarded_and_not_enforced() {
     let (state, index) = restored.disks();
     let others = state.rows().filter(|row| !matches!(row, Row::Region(_)));
     restored.run_on((State::from_rows(others.chain([row])), index));
-    assert_discards_forgery(&restored, &region("eu-west-1"), false).await;
+    assert_discards_forgery(&restored, &TestRegion::new("eu-west-1"), false).await;
 
-    assert_discards_forgery(&region("us-east-1"), &region("eu-west-1"), true).await;
+    assert_discards_forgery(&TestRegion::new("us-east-1"), &TestRegion::new("eu-west-1"), true).await;
 
     // A member that was never lost has no predecessor.
-    let council = Council::new(KEPT_REVOCATIONS_LEVEL);
-    assert_discards_forgery(council.site(), &region("sa-east-1"), false).await;
+    let council = Council::new();
+    assert_discards_forgery(council.site(), &TestRegion::new("sa-east-1"), false).await;
 }
 
 async fn assert_discards_forgery(owner: &Arc<TestRegion>, peer: &Arc<TestRegion>, has_key: bool) {
-    let former = region("us-east-1");
+    let former = TestRegion::new("us-east-1");
     peer.pin(&former, &["https://us"]);
     let forged = PeerBlock {
         is_lifted: false,
@@ -111,7 +101,7 @@ async fn assert_discards_forgery(owner: &Arc<TestRegion>, peer: &Arc<TestRegion>
 
 #[tokio::test]
 async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
-    let (source, peer) = (region("us-east-1"), region("eu-west-1"));
+    let (source, peer) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     let handle = connect(&source, &peer).await;
     let old_disks = source.disks();
     for account in 1..=300 {
@@ -149,16 +139,10 @@ async fn long_list_is_copied_and_a_rollback_discards_none_of_it() {
 
 #[tokio::test]
 async fn blocks_of_a_lost_region_outlive_unpairing_and_return() {
-    for (level, is_lost, is_kept) in [
-        (KEPT_REVOCATIONS_LEVEL, true, true),
-        (KEPT_REVOCATIONS_LEVEL, false, false),
-        (KEPT_REVOCATIONS_LEVEL - 1, true, false),
-    ] {
-        let former = region("us-east-1");
+    for (is_lost, is_kept) in [(true, true), (false, false)] {
+        let former = TestRegion::new("us-east-1");
         let name = former.row().name.clone();
-        let peer = region("eu-west-1");
-        peer.apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-            .unwrap();
+        let peer = TestRegion::new("eu-west-1");
 
         let handle = connect(&former, &peer).await;
         for account in 1..=2 {
@@ -190,7 +174,7 @@ async fn blocks_of_a_lost_region_outlive_unpairing_and_return() {
             usize::from(is_kept)
         );
 
-        let recreated = region("us-east-1");
+        let recreated = TestRegion::new("us-east-1");
         let handle = connect(&recreated, &peer).await;
         assert!(handle.copy_blocks_to_peers(TIMEOUT).await.is_empty());
         assert_eq!(recreated.state().block(&block(1).of).is_some(), is_kept);

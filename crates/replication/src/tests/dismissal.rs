@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use kms_crypto::region::{motion_digest, vote_fields};
 use kms_domain::Command;
-use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
-use kms_domain::model::command::{LiftFence, RaiseFeatureLevel};
+use kms_domain::model::command::LiftFence;
 use kms_domain::model::council::{BallotId, CouncilMember, Motion, Resolution, Vote};
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 
 use super::fixture::{CLUSTER, NOW, TestDial, TestRegion, eventually, region_name};
 use super::heartbeats::start_driver;
@@ -21,13 +21,8 @@ const SITE: usize = 2;
 pub(super) struct Council([Arc<TestRegion>; 3]);
 
 impl Council {
-    pub(super) fn new(level: u32) -> Self {
+    pub(super) fn new() -> Self {
         let council = Self(NAMES.map(TestRegion::new));
-        for region in &council.0 {
-            region
-                .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-                .unwrap();
-        }
         for peer in &council.0[..SITE] {
             council.site().pin(peer, &[&endpoint(peer)]);
         }
@@ -40,9 +35,13 @@ impl Council {
         &self.0[SITE]
     }
 
+    pub(super) fn first(&self) -> &Arc<TestRegion> {
+        &self.0[0]
+    }
+
     /// Has the `adopters` adopt the next resolution. Its nth vote names region n, and has the signature of
     /// the nth of the `signers`.
-    fn decide(&self, signers: &[usize], adopters: &[usize], edit: fn(&mut Motion)) {
+    pub(super) fn decide(&self, signers: &[usize], adopters: &[usize], edit: fn(&mut Motion)) {
         let state = self.0[0].state();
         let newest = state.newest_resolution();
         let members = self.0.iter().map(|region| region.row()).map(|row| CouncilMember {
@@ -110,27 +109,23 @@ impl Council {
     }
 }
 
-fn endpoint(region: &TestRegion) -> String {
+pub(super) fn endpoint(region: &TestRegion) -> String {
     format!("https://{}", region.row().name)
 }
 
-fn lose(motion: &mut Motion) {
+pub(super) fn lose(motion: &mut Motion) {
     motion.lost = vec![region_name(NAMES[SITE])];
     motion.order = NAMES.map(region_name).into();
 }
 
-fn dismiss(motion: &mut Motion) {
+pub(super) fn dismiss(motion: &mut Motion) {
     motion.members.remove(SITE);
 }
 
 #[tokio::test]
 async fn signed_resolutions_fence_a_dismissed_site_for_good() {
-    for (level, is_paired, dismissed_by) in [
-        (KEPT_REVOCATIONS_LEVEL, false, Some(3)),
-        (KEPT_REVOCATIONS_LEVEL, true, Some(3)),
-        (KEPT_REVOCATIONS_LEVEL - 1, false, None),
-    ] {
-        let council = Council::new(level);
+    for is_paired in [false, true] {
+        let council = Council::new();
         let site = council.site();
         council.decide(&[0, 1], &[0, 1], lose);
         council.decide(&[0, 1], &[0, 1], dismiss);
@@ -139,7 +134,7 @@ async fn signed_resolutions_fence_a_dismissed_site_for_good() {
         }
 
         assert!(council.is_fenced_by(1).await);
-        assert_eq!(site.state().dismissed_by(), dismissed_by);
+        assert_eq!(site.state().dismissed_by(), Some(3));
         assert!(site.apply(Command::LiftFence(LiftFence { alone: true })).is_err());
     }
 }
@@ -147,7 +142,7 @@ async fn signed_resolutions_fence_a_dismissed_site_for_good() {
 #[tokio::test]
 async fn one_peer_cannot_fence_with_a_forged_vote() {
     for (loss_signers, dismissal_signers) in [([0, 0], [0, 1]), ([0, 1], [0, 0])] {
-        let council = Council::new(KEPT_REVOCATIONS_LEVEL);
+        let council = Council::new();
         council.decide(&loss_signers, &[0], lose);
         council.decide(&dismissal_signers, &[0], dismiss);
 
@@ -157,7 +152,7 @@ async fn one_peer_cannot_fence_with_a_forged_vote() {
 
 #[tokio::test]
 async fn site_that_may_have_returned_believes_only_most_peers() {
-    let council = Council::new(KEPT_REVOCATIONS_LEVEL);
+    let council = Council::new();
     council.decide(&[0, 1], &[0, 1, 2], lose);
     council.decide(&[0, 1], &[0, 1], dismiss);
 
@@ -167,7 +162,7 @@ async fn site_that_may_have_returned_believes_only_most_peers() {
 
 #[tokio::test]
 async fn site_that_left_without_being_lost_keeps_serving() {
-    let council = Council::new(KEPT_REVOCATIONS_LEVEL);
+    let council = Council::new();
     council.decide(&[0, 1], &[0, 1, 2], lose);
     for peer in &council.0[..SITE] {
         peer.apply(Command::NoteReturn(region_name(NAMES[SITE]))).unwrap();
@@ -175,4 +170,17 @@ async fn site_that_left_without_being_lost_keeps_serving() {
     council.decide(&[0, 1], &[0, 1], dismiss);
 
     assert!(!council.is_fenced_by(2).await);
+}
+
+#[tokio::test]
+async fn peer_that_is_too_old_still_fences_a_dismissed_site() {
+    let council = Council::new();
+    council.decide(&[0, 1], &[0, 1], lose);
+    council.decide(&[0, 1], &[0, 1], dismiss);
+    council.first().pin(council.site(), &[&endpoint(council.site())]);
+    council
+        .first()
+        .edit_region(|region| region.feature_level = OLDEST_SERVED_LEVEL - 1);
+
+    assert!(council.is_fenced_by(1).await);
 }

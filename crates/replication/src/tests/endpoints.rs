@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use kms_domain::Command;
-use kms_domain::feature_level::PUBLISHED_ENDPOINTS_LEVEL;
-use kms_domain::model::command::RaiseFeatureLevel;
 use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::rows::PeerRegion;
 use kms_proto::internal::replication::v1 as pb;
@@ -14,19 +12,11 @@ use super::heartbeats::start_driver;
 use crate::LocalRegion;
 use crate::endpoints::{newer_of_peer, signed_own};
 
-fn raise(region: &TestRegion) {
-    let level = PUBLISHED_ENDPOINTS_LEVEL;
-    region
-        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-        .unwrap();
-}
-
-/// Returns a region that publishes, and a peer at the first level that has pinned a dead endpoint for it.
+/// Returns a region that publishes, and a peer that has pinned a dead endpoint for it.
 fn regions() -> (Arc<TestRegion>, Arc<TestRegion>) {
     let (publisher, peer) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     publisher.pin(&peer, &["https://eu"]);
     peer.pin(&publisher, &["https://us-1"]);
-    raise(&publisher);
     (publisher, peer)
 }
 
@@ -63,7 +53,6 @@ fn heartbeat_with(publisher: &TestRegion, version: u64) -> pb::GreetRequest {
 #[tokio::test]
 async fn peer_without_a_working_endpoint_learns_the_new_ones() {
     let (publisher, peer) = regions();
-    raise(&peer);
     let dial = Arc::new(TestDial::default());
     dial.set("https://eu", peer.serve(&publisher).await);
     dial.set("https://us-5", publisher.serve(&peer).await);
@@ -96,8 +85,6 @@ fn replayed_altered_and_unwanted_lists_are_not_stored() {
     let pinned = peer.pinned(&publisher);
     let receive =
         |pinned: &PeerRegion, heartbeat: &pb::GreetRequest| newer_of_peer(&peer.state(), pinned, heartbeat);
-    assert_eq!(receive(&pinned, &new), Ok(None), "below the feature level");
-    raise(&peer);
     let pinned_only = PeerRegion {
         pinned_only: true,
         ..pinned.clone()

@@ -11,6 +11,7 @@ use kms_crypto::access_key::{AccessKeyContext, generate_access_key_secret};
 use kms_crypto::material::{KeyMaterial, MaterialCommitment, MaterialName};
 use kms_crypto::region::{HpkeKeyPair, RegionIncarnation, RegionSigningKey, SignedHpkeKey};
 use kms_crypto::wrap::{MaterialContext, WrappingKey};
+use kms_domain::feature_level::FEATURE_LEVEL;
 use kms_domain::model::command::{
     Bootstrap, CreateAccessKey, CreateAccount, CreateKey, ImportKeyMaterial, NewMaterial, ReplicateKey,
 };
@@ -20,15 +21,15 @@ use kms_domain::vocabulary::{
     AccessKeyId, AccountId, ImportTokenId, ImportType, Incarnation, KeyId, KeyOrigin, KeySpec, KeyUsage,
     MaterialId, RegionName, Timestamp, WrappingAlgorithm, WrappingKeySpec,
 };
-use kms_domain::{Command, Guard, KmsError, Proposal, Reply, State};
+use kms_domain::{Command, Guard, KmsError, Proposal, Reply, Row, State};
 use tokio::time::Instant;
-use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::transport::{Channel, Endpoint};
 
+use super::server::TestServer;
 use crate::frame::Route;
 use crate::{
     CallingRegion, Clock, DialError, DialRegion, KeyRing, KeyRingError, Limits, LocalRegion, Outcome,
-    ReceiverOptions, RegionFuture, ReplicationError, receiver,
+    ReceiverOptions, RegionFuture, ReplicationError,
 };
 
 pub(super) const CLUSTER: &str = "concord-test";
@@ -91,6 +92,10 @@ pub(super) fn material_id(number: u32) -> MaterialId {
 
 impl TestRegion {
     pub(super) fn new(name: &str) -> Arc<Self> {
+        Self::at_level(name, FEATURE_LEVEL)
+    }
+
+    pub(super) fn at_level(name: &str, feature_level: u32) -> Arc<Self> {
         let keys = TestKeys {
             wrapping: Arc::new(WrappingKey::generate(1, &mut rand::rng())),
             signing: Arc::new(RegionSigningKey::generate(&mut rand::rng()).ok().unwrap()),
@@ -113,7 +118,7 @@ impl TestRegion {
             hpke_key: hpke_row(&owner, &keys.hpke, &keys.signing),
             signing_public: *keys.signing.verifying_key().as_bytes(),
             signing_private_wrapped: Arc::from([1]),
-            feature_level: 1,
+            feature_level,
             is_witness: false,
         };
         let region = Arc::new(Self {
@@ -136,6 +141,23 @@ impl TestRegion {
     /// Replaces the region's state and log index, like restoring a disk snapshot.
     pub(super) fn run_on(&self, disks: (State, u64)) {
         *self.log.lock().unwrap() = disks;
+    }
+
+    /// Changes rows directly, to reach a state that would need many commands.
+    pub(super) fn edit_rows(&self, edit: impl Fn(&mut Row)) {
+        let state = &mut self.log.lock().unwrap().0;
+        *state = State::from_rows(state.rows().map(|mut row| {
+            edit(&mut row);
+            row
+        }));
+    }
+
+    pub(super) fn edit_region(&self, edit: impl Fn(&mut Region)) {
+        self.edit_rows(|row| {
+            if let Row::Region(region) = row {
+                edit(Arc::make_mut(region));
+            }
+        });
     }
 
     pub(super) fn lead(&self, leads: bool) {
@@ -398,21 +420,7 @@ impl TestRegion {
 
     /// Serves this region's receiver on a loopback port. Every call is treated as coming from `caller`.
     pub(super) async fn serve(self: &Arc<Self>, caller: &Self) -> SocketAddr {
-        let identity = identity_of(caller);
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let service = tonic::service::interceptor::InterceptedService::new(
-            receiver(self.receiver_options()),
-            move |mut request: tonic::Request<()>| {
-                request.extensions_mut().insert(identity.clone());
-                Ok(request)
-            },
-        );
-        let serving = Server::builder()
-            .add_service(service)
-            .serve_with_incoming(TcpIncoming::from(listener));
-        tokio::spawn(serving);
-        address
+        TestServer::start(self.receiver_options(), caller).await.address
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::Command;
-use kms_domain::feature_level::SIGNED_ROLLBACK_LEVEL;
-use kms_domain::model::command::RaiseFeatureLevel;
+use kms_domain::feature_level::FEATURE_LEVEL;
+use kms_domain::vocabulary::RegionName;
 use kms_proto::internal::replication::v1 as pb;
 use prost::Message;
 
@@ -15,8 +15,16 @@ use crate::{DialRegion, Handle, Limits, LocalRegion, Options, PeerHeartbeat, sta
 const LIVE: &str = "https://live";
 
 pub(super) fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Handle {
+    start_with_partners(source, dial, Vec::new())
+}
+
+pub(super) fn start_with_partners(
+    source: &Arc<TestRegion>,
+    dial: &Arc<TestDial>,
+    partners: Vec<RegionName>,
+) -> Handle {
     start(Options {
-        partners: Vec::new(),
+        partners,
         witness: None,
         region: Arc::clone(source) as Arc<dyn LocalRegion>,
         key_ring: Arc::new(source.keys.clone()),
@@ -31,7 +39,7 @@ pub(super) fn start_driver(source: &Arc<TestRegion>, dial: &Arc<TestDial>) -> Ha
 }
 
 /// Waits until the heartbeat status satisfies `expected`, and returns that status.
-async fn wait_for_heartbeat(
+pub(super) async fn wait_for_heartbeat(
     handle: &Handle,
     peer: &TestRegion,
     expected: impl Fn(&PeerHeartbeat) -> bool,
@@ -46,7 +54,7 @@ async fn wait_for_heartbeat(
     latest.unwrap()
 }
 
-fn has_problem(heartbeat: &PeerHeartbeat, text: &str) -> bool {
+pub(super) fn has_problem(heartbeat: &PeerHeartbeat, text: &str) -> bool {
     heartbeat
         .problem
         .as_ref()
@@ -69,7 +77,10 @@ async fn follower_tracks_whether_a_peer_region_responds() {
     let heard = wait_for_heartbeat(&handle, &peer, |heartbeat| heartbeat.response.is_some()).await;
     assert_eq!(heard.problem, None);
     let response = heard.response.unwrap();
-    assert_eq!((response.feature_level, response.clock_offset_ms), (1, 0));
+    assert_eq!(
+        (response.feature_level, response.clock_offset_ms),
+        (FEATURE_LEVEL, 0)
+    );
     assert_eq!(response.log_index, peer.applied_index());
     peer.create_account(1);
     wait_for_heartbeat(&handle, &peer, |heartbeat| {
@@ -117,13 +128,11 @@ async fn heartbeat_detects_recreated_and_rolled_back_regions() {
 
 /// Rolls back one of three regions. One peer has seen the newer log and its driver is stopped. The other peer
 /// is unreachable. Returns the first peer, the rolled-back region and the dialer.
-async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Arc<TestDial>) {
+async fn rolled_back_region() -> (Arc<TestRegion>, Arc<TestRegion>, Arc<TestDial>) {
     let (witness, old) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     witness.pin(&old, &[LIVE]);
     old.pin(&witness, &["https://us"]);
     old.pin(&TestRegion::new("ap-southeast-1"), &["https://ap"]);
-    old.apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-        .unwrap();
     let old_disks = old.disks();
     old.create_account(1);
     old.create_account(2);
@@ -138,7 +147,7 @@ async fn rolled_back_region(level: u32) -> (Arc<TestRegion>, Arc<TestRegion>, Ar
 
 #[tokio::test]
 async fn one_restarted_peer_fences_a_rolled_back_region() {
-    let (witness, old, dial) = rolled_back_region(SIGNED_ROLLBACK_LEVEL).await;
+    let (witness, old, dial) = rolled_back_region().await;
     let handle = start_driver(&witness, &dial);
     wait_for_heartbeat(&handle, &old, |heartbeat| {
         has_problem(heartbeat, "old copies of its disks")
@@ -163,27 +172,24 @@ async fn one_restarted_peer_fences_a_rolled_back_region() {
 }
 
 #[tokio::test]
-async fn one_peer_cannot_fence_with_forged_position_or_old_level() {
-    for (level, more_entries) in [(SIGNED_ROLLBACK_LEVEL, 1), (SIGNED_ROLLBACK_LEVEL - 1, 0)] {
-        let (witness, old, dial) = rolled_back_region(level).await;
-        let name = old.row().name.clone();
-        let mut seen =
-            pb::SavedLogPosition::decode(witness.load_peer_position(&name).unwrap().unwrap().as_slice())
-                .unwrap();
-        seen.position.as_mut().unwrap().log_index += more_entries;
-        witness
-            .save_peer_position(&name, seen.encode_to_vec())
-            .await
-            .unwrap();
-        let handle = start_driver(&witness, &dial);
-        wait_for_heartbeat(&handle, &old, |heartbeat| {
-            has_problem(heartbeat, "old copies of its disks")
-        })
-        .await;
-        assert_eq!(old.row().rollback_reporters, [witness.row().name.clone()].into());
-        assert!(!old.row().fenced);
-        handle.shutdown().await;
-    }
+async fn one_peer_cannot_fence_with_a_forged_position() {
+    let (witness, old, dial) = rolled_back_region().await;
+    let name = old.row().name.clone();
+    let mut seen =
+        pb::SavedLogPosition::decode(witness.load_peer_position(&name).unwrap().unwrap().as_slice()).unwrap();
+    seen.position.as_mut().unwrap().log_index += 1;
+    witness
+        .save_peer_position(&name, seen.encode_to_vec())
+        .await
+        .unwrap();
+    let handle = start_driver(&witness, &dial);
+    wait_for_heartbeat(&handle, &old, |heartbeat| {
+        has_problem(heartbeat, "old copies of its disks")
+    })
+    .await;
+    assert_eq!(old.row().rollback_reporters, [witness.row().name.clone()].into());
+    assert!(!old.row().fenced);
+    handle.shutdown().await;
 }
 
 #[tokio::test]
@@ -191,10 +197,6 @@ async fn position_from_a_rolled_back_copy_is_forgotten() {
     let (late, region) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
     late.pin(&region, &[LIVE]);
     region.pin(&late, &["https://us"]);
-    let level = SIGNED_ROLLBACK_LEVEL;
-    region
-        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-        .unwrap();
     let newest_disks = region.disks();
     // The old copy's log grows past the original's, and then the region fences itself.
     region.create_account(1);

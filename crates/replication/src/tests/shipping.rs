@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use kms_crypto::material::KeyMaterial;
 use kms_domain::Command;
-use kms_domain::feature_level::IAM_LEVEL;
+use kms_domain::feature_level::FEATURE_LEVEL;
 use kms_domain::messages::{AnyReceipt, AnyShipment, receipt, ship, ship_record};
-use kms_domain::model::command::{EnableKeyRotation, Pulse, RaiseFeatureLevel, SetAccessKeyStatus};
+use kms_domain::model::command::{EnableKeyRotation, Pulse, SetAccessKeyStatus};
 use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::multi_region::{
@@ -404,18 +404,15 @@ fn identity_receipt_must_match_its_shipment() {
 #[test]
 fn only_an_active_access_key_waits_for_its_user() {
     let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
-    source
-        .apply(Command::RaiseFeatureLevel(RaiseFeatureLevel { level: IAM_LEVEL }))
-        .unwrap();
     source.pin(&destination, &["https://eu"]);
     source.create_account(1);
     source.create_access_key(1, 1);
     let (id, peer) = (access_key_id(1), source.pinned(&destination));
-    let shipped = |level| {
+    let shipped = || {
         let records = vec![IdentityId::AccessKey(id).into()];
         let batch = build_batch(
             &source.state(),
-            (&peer, level),
+            (&peer, FEATURE_LEVEL),
             records,
             &source.keys,
             1 << 20,
@@ -423,8 +420,8 @@ fn only_an_active_access_key_waits_for_its_user() {
         );
         batch.unwrap().shipped.len()
     };
-    assert_eq!([Some(IAM_LEVEL), None].map(shipped), [0, 0]);
+    assert_eq!(shipped(), 0);
     let disable = SetAccessKeyStatus { id, enabled: false };
     source.apply(Command::SetAccessKeyStatus(disable)).unwrap();
-    assert_eq!([Some(IAM_LEVEL), None].map(shipped), [1, 1]);
+    assert_eq!(shipped(), 1);
 }

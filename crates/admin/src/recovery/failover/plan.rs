@@ -6,7 +6,6 @@ use super::{members_after, names};
 use crate::call::AdminCall;
 use crate::council::{own_name, refuse};
 use kms_domain::State;
-use kms_domain::feature_level::{IAM_LEVEL, LOSS_LEVEL, READMISSION_LEVEL, RETIREMENT_LEVEL};
 use kms_domain::model::council::CouncilMember;
 use kms_domain::recovery::FenceReason;
 use kms_domain::vocabulary::RegionName;
@@ -36,14 +35,6 @@ impl AdminCall {
         named: &BTreeSet<RegionName>,
         first: Option<&RegionName>,
     ) -> Result<FailoverPlan, CouncilError> {
-        let level = state.region().map_or(0, |region| region.feature_level);
-        if level < LOSS_LEVEL {
-            return refuse(format!(
-                "failover needs feature level {LOSS_LEVEL}, but the region is at level {level}: run \
-                 `kmsctl region raise-feature-level`"
-            ));
-        }
-
         let planner = Planner {
             call: self,
             state,
@@ -51,16 +42,16 @@ impl AdminCall {
             named,
             members: &members_after(state, request)?,
             own: own_name(state)?,
-            level,
         };
         planner.check_own_region()?;
         planner.check_named_regions()?;
         planner.check_request_is_current()?;
-        planner.check_retirement_level()?;
+        planner.check_survivors_can_take_part()?;
+        planner.check_retirement()?;
 
         let lost = planner.lost_regions()?;
         let order = planner.order_of_succession(&lost, first)?;
-        planner.check_successor_level(&lost, &order)?;
+        planner.check_successor_has_responded(&lost, &order)?;
 
         Ok(FailoverPlan {
             lost: lost.into_iter().cloned().collect(),
@@ -79,8 +70,6 @@ struct Planner<'a> {
     /// The council's members after the resolution.
     members: &'a [CouncilMember],
     own: &'a RegionName,
-    /// This region's feature level.
-    level: u32,
 }
 
 impl Planner<'_> {
@@ -110,20 +99,12 @@ impl Planner<'_> {
             named,
             members,
             own,
-            level,
             ..
         } = *self;
 
         if request.readmits && named.len() != 1 {
             return refuse("readmit one region at a time".into());
         }
-        if request.readmits && level < READMISSION_LEVEL {
-            return refuse(format!(
-                "readmitting a region needs feature level {READMISSION_LEVEL}, but this region is at level \
-                 {level}: run `kmsctl region raise-feature-level`"
-            ));
-        }
-
         if named.is_empty() {
             return refuse("specify at least one lost region".into());
         }
@@ -166,14 +147,35 @@ impl Planner<'_> {
         }
 
         let may_be_reachable = request.although_it_answers || request.readmits;
-        if let Some(region) = self.named.iter().find(|region| self.call.is_reachable(region))
+        if let Some(region) = self.named.iter().find(|region| self.call.is_running(region))
             && !may_be_reachable
         {
-            return refuse(format!(
-                "{region} is reachable: move its keys with `kmsctl promote`, or pass --although-it-answers"
-            ));
+            return refuse(match self.call.too_old(region) {
+                Some(too_old) => format!("{too_old}. To declare it lost anyway, pass --although-it-answers"),
+                None => format!(
+                    "{region} is reachable: move its keys with `kmsctl promote`, or pass --although-it-answers"
+                ),
+            });
         }
         Ok(())
+    }
+
+    /// Fails if a member that would survive is too old. It could neither vote nor yield its copies, and would otherwise
+    /// be reported as unreachable, with the advice to declare it lost.
+    fn check_survivors_can_take_part(&self) -> Result<(), CouncilError> {
+        // Break-glass leaves no other survivor.
+        if self.request.break_glass.is_some() {
+            return Ok(());
+        }
+        self.remaining_members()
+            .find_map(|region| self.call.too_old(region))
+            .map_or(Ok(()), refuse)
+    }
+
+    /// The other members that are neither lost nor named in the request.
+    fn remaining_members(&self) -> impl Iterator<Item = &RegionName> {
+        self.other_members()
+            .filter(|region| !self.named.contains(*region) && !self.state.is_lost(region))
     }
 
     /// Whether the resolution retires a region. A member keeps retiring unless the request names it.
@@ -185,32 +187,29 @@ impl Planner<'_> {
         }
     }
 
-    /// Fails if the request retires a region, and a remaining member would let that region return.
-    fn check_retirement_level(&self) -> Result<(), CouncilError> {
+    /// Fails if the request retires a region before every remaining member has responded. One that is too old would
+    /// let that region return.
+    fn check_retirement(&self) -> Result<(), CouncilError> {
         let Some(retired) = self.named.iter().find(|region| self.retires(region)) else {
             return Ok(());
         };
-
-        let is_lacking = |region: &&RegionName| {
-            let remains = !self.named.contains(*region) && !self.state.is_lost(region);
-            remains && self.level_of(region) < Some(RETIREMENT_LEVEL)
+        let Some(silent) = self
+            .remaining_members()
+            .find(|region| !self.has_responded(region))
+        else {
+            return Ok(());
         };
-        let mut regions = self.members.iter().map(|member| &member.region);
-        match regions.find(is_lacking) {
-            Some(lacking) => refuse(format!(
-                "cannot retire {retired} until {lacking} reports feature level {RETIREMENT_LEVEL}: upgrade it, and \
-                 run `kmsctl region raise-feature-level` there"
-            )),
-            None => Ok(()),
-        }
+
+        refuse(self.call.too_old(silent).unwrap_or_else(|| {
+            format!(
+                "cannot retire {retired} until {silent} has responded to this node: try again in 10 s, or declare \
+                 it lost first"
+            )
+        }))
     }
 
-    fn level_of(&self, region: &RegionName) -> Option<u32> {
-        if region == self.own {
-            Some(self.level)
-        } else {
-            self.call.replication.feature_level(region)
-        }
+    fn has_responded(&self, region: &RegionName) -> bool {
+        region == self.own || self.call.replication.has_responded(region)
     }
 
     /// Returns the regions that the resolution declares lost. With break-glass, those are all but this one.
@@ -253,12 +252,21 @@ impl Planner<'_> {
             .iter()
             .any(|region| unsettled.contains(&region.to_string()));
 
-        let answering = self
+        // A member that is too old counts. Break-glass would declare it lost although it runs, and once it has been
+        // upgraded, it can vote.
+        let running: Vec<&RegionName> = self
             .other_members()
-            .filter(|region| !lost.contains(region) && self.call.is_reachable(region));
-        let is_majority = (answering.count() + 1) * 2 > self.members.len();
+            .filter(|region| !lost.contains(region) && self.call.is_running(region))
+            .collect();
+        let is_majority = (running.len() + 1) * 2 > self.members.len();
         if is_majority && is_settled {
-            return refuse("a majority of regions is reachable: omit --break-glass".into());
+            let refusal = "a majority of regions is reachable: omit --break-glass";
+            return refuse(
+                match running.iter().find_map(|region| self.call.too_old(region)) {
+                    Some(too_old) => format!("{refusal}. {too_old}"),
+                    None => refusal.to_owned(),
+                },
+            );
         }
         Ok(())
     }
@@ -294,7 +302,7 @@ impl Planner<'_> {
         Ok(order)
     }
 
-    fn check_successor_level(
+    fn check_successor_has_responded(
         &self,
         lost: &BTreeSet<&RegionName>,
         order: &[RegionName],
@@ -302,29 +310,22 @@ impl Planner<'_> {
         let up = order
             .iter()
             .filter(|region| !lost.contains(region) && !self.state.is_witness(region));
-        check_successor(up.map(|region| (region, self.level_of(region))))
+        check_successor(up.map(|region| (region, self.has_responded(region))))
     }
 }
 
-/// Rejects a first successor that may lack IAM support while a later one has it. Without users and policies,
-/// it would treat every access key as an administrator's. `up` lists the surviving regions in successor
-/// order, each with its feature level if known.
-fn check_successor<'a>(
-    mut up: impl Iterator<Item = (&'a RegionName, Option<u32>)>,
-) -> Result<(), CouncilError> {
-    let Some((successor, level)) = up.next().filter(|(_, level)| *level < Some(IAM_LEVEL)) else {
+/// Rejects a first successor that has not responded while a later one has. It may be down, or too old to take over
+/// the accounts. `up` lists the surviving regions in successor order, each with whether it has responded.
+fn check_successor<'a>(mut up: impl Iterator<Item = (&'a RegionName, bool)>) -> Result<(), CouncilError> {
+    let Some((successor, false)) = up.next() else {
         return Ok(());
     };
-    match (level, up.find(|(_, level)| *level >= Some(IAM_LEVEL))) {
-        (_, None) => Ok(()),
-        (None, Some((newer, _))) => refuse(format!(
+    match up.find(|(_, has_responded)| *has_responded) {
+        Some((other, _)) => refuse(format!(
             "{successor} has not responded to this node yet: try again in 10 s, declare it lost too, or pass \
-             --to {newer}"
+             --to {other}"
         )),
-        (Some(_), Some((newer, _))) => refuse(format!(
-            "{successor} is below feature level {IAM_LEVEL}, so it lacks the users and policies of the \
-             accounts that it would take over: pass --to {newer}"
-        )),
+        None => Ok(()),
     }
 }
 
@@ -333,20 +334,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn successor_without_iam_is_rejected_if_another_has_it() {
+    fn silent_successor_is_rejected_if_another_has_responded() {
         let regions: [RegionName; 2] = ["eu-west-1", "us-east-1"].map(|name| name.parse().unwrap());
-        let old = Some(IAM_LEVEL - 1);
-        let new = Some(IAM_LEVEL);
-        for (levels, inherits) in [
-            ([new, old], true),
-            ([old, old], true),
-            ([old, new], false),
-            ([None, new], false),
+        for (responses, inherits) in [
+            ([true, false], true),
+            ([false, false], true),
+            ([false, true], false),
         ] {
             assert_eq!(
-                check_successor(regions.iter().zip(levels)).is_ok(),
+                check_successor(regions.iter().zip(responses)).is_ok(),
                 inherits,
-                "{levels:?}"
+                "{responses:?}"
             );
         }
     }

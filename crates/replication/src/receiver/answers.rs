@@ -1,0 +1,60 @@
+//! Answers the questions that need only a look at the state.
+
+use kms_domain::State;
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::MaterialId;
+use kms_proto::internal::replication::v1 as pb;
+use tonic::Status;
+
+use crate::driver::peer_aliases::{ALIASES_PER_PAGE, decode_alias};
+use crate::key_name::{decode_key_name, encode_key_name};
+
+pub(crate) fn aliases(state: &State, request: &pb::ListAliasesRequest) -> pb::ListAliasesResponse {
+    let after = request.after.as_ref().and_then(decode_alias);
+    let aliases = state
+        .shared_aliases(after.map(|(key, alias)| (key.account, alias)))
+        .take(ALIASES_PER_PAGE)
+        .map(|row| pb::SharedAlias {
+            alias: row.alias.to_string(),
+            key: Some(encode_key_name(&KeyName {
+                account: row.account,
+                key_id: row.key_id,
+            })),
+        })
+        .collect();
+    pb::ListAliasesResponse { aliases }
+}
+
+pub(crate) fn revocation_lists(
+    state: &State,
+    request: &pb::FetchRevocationListsRequest,
+) -> pb::FetchRevocationListsResponse {
+    let lists = state
+        .revocation_lists()
+        .filter(|list| !request.known_ids.as_chunks().0.contains(&list.id))
+        .map(|list| list.der.to_vec())
+        .collect();
+    pb::FetchRevocationListsResponse { lists }
+}
+
+pub(crate) fn known_keys(state: &State, request: &pb::FindKnownKeysRequest) -> pb::FindKnownKeysResponse {
+    let keys = request
+        .keys
+        .iter()
+        .filter(|key| decode_key_name(Some(key)).is_some_and(|key| state.knows_key_id(&key)))
+        .cloned()
+        .collect();
+    pb::FindKnownKeysResponse { keys }
+}
+
+pub(crate) fn material(
+    state: &State,
+    request: &pb::CheckMaterialRequest,
+) -> Result<pb::CheckMaterialResponse, Status> {
+    let (key, id) = decode_key_name(request.key.as_ref())
+        .zip(request.material_id.as_slice().try_into().ok())
+        .ok_or_else(|| Status::invalid_argument("the key name or the material id is malformed"))?;
+    Ok(pb::CheckMaterialResponse {
+        lacks_material: state.material(&key, &MaterialId(id)).is_none(),
+    })
+}
