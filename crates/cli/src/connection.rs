@@ -75,6 +75,7 @@ pub(crate) struct Connection {
 }
 
 /// One listener, connected when first needed.
+#[derive(Clone)]
 struct Node {
     url: String,
     endpoint: Endpoint,
@@ -210,33 +211,25 @@ impl Connection {
     /// Splits the connection into one for each node, paired with the node's URL, so that every node can be
     /// queried. The nodes of its stand-ins come last.
     pub(crate) fn split(self) -> Vec<(String, Self)> {
-        let Self {
-            context,
-            nodes,
-            timeout,
-            invocation_id,
-            fallback,
-        } = self;
-        let mut connections: Vec<_> = nodes
-            .into_iter()
-            .map(|node| {
-                let url = node.url.clone();
-                let invocation_id = invocation_id.clone();
-                (
-                    url,
-                    Self {
-                        context: context.clone(),
-                        nodes: vec![node],
-                        timeout,
-                        invocation_id,
-                        fallback: fallback.without_stand_ins(),
-                    },
-                )
-            })
-            .collect();
+        let urls = self.nodes.iter().map(|node| node.url.clone());
+        let mut connections: Vec<_> = urls.zip(self.each_node()).collect();
 
-        connections.extend(fallback.stand_ins.into_iter().flat_map(Self::split));
+        connections.extend(self.fallback.stand_ins.into_iter().flat_map(Self::split));
         connections
+    }
+
+    /// Returns one connection for each of the region's own nodes.
+    pub(crate) fn each_node(&self) -> Vec<Self> {
+        self.nodes
+            .iter()
+            .map(|node| Self {
+                context: self.context.clone(),
+                nodes: vec![node.clone()],
+                timeout: self.timeout,
+                invocation_id: self.invocation_id.clone(),
+                fallback: self.fallback.without_stand_ins(),
+            })
+            .collect()
     }
 
     /// Derives the request id for the step `name` from `--invocation-id`, if that was given. A command with

@@ -141,9 +141,9 @@ pub(crate) enum Failure {
         /// The first input line without a result.
         next_line: u64,
     },
-    /// No node that responded has the batch operations.
-    #[error("the nodes of this region run a release of kmsd that has no batch operations")]
-    NoBatches,
+    /// A node or a region is too old for this release. The message includes what to do next.
+    #[error("{0}")]
+    UpgradeRequired(String),
     /// The process received SIGINT or SIGTERM.
     #[error("interrupted")]
     Interrupted,
@@ -207,7 +207,7 @@ impl Failure {
                 ExitCode::Conflict
             }
             Self::Damaged(_) => ExitCode::BadCiphertext,
-            Self::PolicyProblems(_) | Self::NoBatches => ExitCode::Refused,
+            Self::PolicyProblems(_) | Self::UpgradeRequired(_) => ExitCode::Refused,
             Self::LinesFailed(_) => ExitCode::LinesFailed,
             Self::BatchStopped { cause, .. } | Self::Unserved { cause, .. } => cause.exit_code(),
             Self::Interrupted => ExitCode::Interrupted,
@@ -226,6 +226,11 @@ impl Failure {
     pub(crate) fn is_unconfirmed_change(&self) -> bool {
         matches!(self, Self::Service { exception, cause, .. }
             if exception == "DependencyTimeoutException" && cause.as_deref() == Some(CAUSE_UNCONFIRMED_CHANGE))
+    }
+
+    /// Whether the node has no such method. An operation that exists names an exception when it fails.
+    pub(crate) fn is_unimplemented(&self) -> bool {
+        matches!(self, Self::Service { code: Code::Unimplemented, exception, .. } if exception == "Unimplemented")
     }
 
     /// Whether a stand-in has refused the call without changing anything.
@@ -300,13 +305,11 @@ Self::Service {
                 "to process the remaining lines, repeat the command with `--from-line {next_line}` and another \
                  output file"
             )),
-            Self::NoBatches => {
-                Some("upgrade kmsd, or process one item at a time, as `kmsctl encrypt` does".to_owned())
-            }
             Self::NotConfirmed
             | Self::Interrupted
             | Self::PartlyDone(_)
-| Self::RestartRefused(_)
+            | Self::RestartRefused(_)
+            | Self::UpgradeRequired(_)
             | Self::Local { .. }
             | Self::Damaged(_)
             | Self::ArchiveIncomplete(_)

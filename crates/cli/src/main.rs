@@ -12,6 +12,7 @@ mod confirm;
 mod connection;
 mod exit_code;
 mod failure;
+mod floor;
 mod input;
 mod json;
 mod key_file;

@@ -73,7 +73,10 @@ export interface Region {
   Layout: {
     Context: string | null;
     Up: boolean;
+    /** Whether the region is running, but needs an upgrade. */
+    BelowFloor: boolean;
     FailedOver: boolean;
+    UncheckedNodeIds: number[];
     BestNodeId: number | null;
     Nodes: NodeStatus[];
     Failures: { Endpoint: string; Reason: string }[];
@@ -84,7 +87,7 @@ export interface Region {
 /** One region's view of a peer. */
 export interface Link {
   Region: string;
-  State: "up" | "unknown" | "faulty" | "silent";
+  State: "up" | "unknown" | "faulty" | "below_floor" | "silent";
   LastHeardMs?: number;
   Problem?: string;
   CouncilMember: boolean;
@@ -188,7 +191,7 @@ export interface Failover {
 
 export interface Failback {
   Moving: number;
-  Moved?: number;
+  Moved: number;
   Unfinished: number;
   Refused: { Key: string; Reason: string }[];
 }

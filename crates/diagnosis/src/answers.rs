@@ -74,7 +74,7 @@ type Verdict = (Outcome, String);
 
 /// Returns the answers for a region, given its own problems.
 pub(crate) fn answer(topology: &Topology<'_>, region: &Region<'_>, problems: &[&Problem]) -> Vec<Answer> {
-    let verdicts = if is_down(region, problems) {
+    let verdicts = if is_down(topology, region, problems) {
         vec![(Question::Now, callers::now(topology, region))]
     } else if region.health.is_none() {
         vec![(Question::LoseRegion, unknown("the region was not checked"))]
@@ -103,7 +103,7 @@ pub(crate) fn answer(topology: &Topology<'_>, region: &Region<'_>, problems: &[&
 }
 
 /// Whether the region is known to serve no caller.
-pub(crate) fn is_down(region: &Region<'_>, problems: &[&Problem]) -> bool {
+pub(crate) fn is_down(topology: &Topology<'_>, region: &Region<'_>, problems: &[&Problem]) -> bool {
     let shows_outage = |problem: &&Problem| match problem.code {
         ProblemKind::NoQuorum
         | ProblemKind::NotBootstrapped
@@ -115,7 +115,7 @@ pub(crate) fn is_down(region: &Region<'_>, problems: &[&Problem]) -> bool {
         ProblemKind::AuditFailing | ProblemKind::NodeNotServing => region.nodes.len() >= region.voter_count(),
         _ => false,
     };
-    !region.is_serving() && problems.iter().any(shows_outage)
+    !region.is_serving() && !topology.is_below_floor(region) && problems.iter().any(shows_outage)
 }
 
 fn unknown(reason: &str) -> Verdict {

@@ -41,6 +41,8 @@ macro_rules! catalog {
 catalog! {
     /// Two regions both act as primary after a break-glass failover.
     SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/split-brain";
+    /// A region or a node is too old for this release, or the observer is older than a node.
+    UpgradeRequired = "upgrade_required", "kms_newest_feature_level", "KmsVersionsDiffer", "operations/upgrades";
     /// The certificate of a listener, a CA or a person has expired or expires soon.
     CertificateExpiry = "certificate_expiry",
         "kms_certificate_expires_timestamp_seconds", "KmsCertificateExpires", "operations/certificates";
@@ -211,6 +213,7 @@ impl ProblemKind {
         matches!(
             self,
             Self::SplitBrain
+                | Self::UpgradeRequired
                 | Self::RegionUnreachable
                 | Self::NoQuorum
                 | Self::NotBootstrapped

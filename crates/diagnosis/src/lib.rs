@@ -20,13 +20,14 @@ mod summary;
 mod tests;
 mod text;
 mod topology;
+mod upgrade;
 
 pub use answers::{Answer, Outcome, Question, StandIn};
 pub use catalog::ProblemKind;
 pub use layout::{RegionLayout, layout};
 pub use observation::{
-    ContextObservation, HttpEndpoint, LegacyResponses, NodeError, NodeObservation, Observations,
-    OwnCertificate, TopologyDifference,
+    ContextObservation, HttpEndpoint, NodeError, NodeObservation, Observations, OwnCertificate,
+    TopologyDifference,
 };
 pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
@@ -34,6 +35,7 @@ pub use report::{
 pub use rules::CERTIFICATE_WARNING_S;
 pub use text::short_duration;
 pub use topology::LinkState;
+pub use upgrade::{RequiredUpgrade, is_too_old};
 
 /// Summarizes each region and lists its problems, the most severe first.
 pub fn diagnose(observations: &Observations) -> Report {

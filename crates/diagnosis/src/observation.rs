@@ -1,15 +1,14 @@
 //! The input of the diagnosis: what each node returned, or why it returned nothing.
 
-use kms_proto::admin::v1::{
-    Council, DescribeReplicationResponse, GetLossesResponse, NodeHealth, PeerHealth, RegionPair,
-    RegionStatusResponse,
-};
+use kms_proto::admin::v1::RegionStatusResponse;
 
 /// The results of querying every context once.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     /// The observer's time, in seconds since the Unix epoch.
     pub now_s: i64,
+    /// The observer's version, such as `1.2.0`.
+    pub own_version: String,
     /// The path that suggested commands must pass as `--config`, if they would not find the file otherwise.
     pub config_path: Option<String>,
     /// The context whose region is suggested when several regions could take over.
@@ -44,8 +43,6 @@ pub struct ContextObservation {
     pub credentials_error: Option<String>,
     /// One entry for each admin endpoint.
     pub nodes: Vec<NodeObservation>,
-    /// Additional responses, if [`needs_legacy_responses`](Self::needs_legacy_responses).
-    pub legacy: Option<LegacyResponses>,
     /// The context's own admin and caller certificates.
     pub own_certificates: Vec<OwnCertificate>,
     /// The endpoints that presented an expired certificate, each with the Unix time of its expiry.
@@ -95,28 +92,7 @@ pub enum NodeError {
     Denied(String),
 }
 
-/// Responses that substitute for `RegionStatusResponse.health`, which older releases do not send.
-#[derive(Clone, Debug, Default)]
-pub struct LegacyResponses {
-    /// The result of ListRegionPairs.
-    pub pairs: Vec<RegionPair>,
-    /// The result of GetCouncil.
-    pub council: Council,
-    /// The result of GetLosses, if it arrived in time.
-    pub losses: Option<GetLossesResponse>,
-    /// The first page of DescribeReplication, if it arrived in time.
-    pub replication: Option<DescribeReplicationResponse>,
-}
-
 impl ContextObservation {
-    /// Whether the region serves requests, but all of its nodes are too old to report their health. The
-    /// caller should then fill in [`legacy`](Self::legacy). Without it, the region's view of its peers is
-    /// unknown.
-    pub fn needs_legacy_responses(&self) -> bool {
-        self.responses().all(|node| node.health.is_none())
-            && self.responses().any(|node| node.not_serving_reason.is_none())
-    }
-
     pub(crate) fn responses(&self) -> impl Iterator<Item = &RegionStatusResponse> {
         self.nodes.iter().filter_map(|node| node.result.as_ref().ok())
     }
@@ -130,50 +106,5 @@ impl ContextObservation {
             Err(NodeError::Denied(reason)) => Some(reason.as_str()),
             _ => None,
         })
-    }
-}
-
-impl LegacyResponses {
-    /// Builds the fields of [`NodeHealth`] that describe the region. Those that describe one node stay unset.
-    pub(crate) fn to_health(&self, now_s: i64) -> NodeHealth {
-        let peers: Vec<PeerHealth> = self.pairs.iter().map(|pair| self.peer(pair, now_s)).collect();
-        NodeHealth {
-            council_resolution: self.council.resolution,
-            loss_resolution: self.losses.as_ref().map_or(0, |losses| losses.resolution),
-            // Older releases do not report break-glass, but only then does a lost region refuse to follow.
-            break_glass: peers.iter().any(|peer| peer.lost && peer.split_brain),
-            keys_without_primary: self.losses.as_ref().map(|losses| losses.waiting),
-            keys_with_rolled_back_changes: self.replication.as_ref().map(|all| all.keys_with_undone_changes),
-            peers,
-            ..NodeHealth::default()
-        }
-    }
-
-    fn peer(&self, pair: &RegionPair, now_s: i64) -> PeerHealth {
-        let identity = pair.identity.clone().unwrap_or_default();
-        let name = &identity.name;
-        let heartbeat = pair.greeting.as_ref();
-        let mut losses = self.losses.iter().flat_map(|losses| &losses.regions);
-        let mut outboxes = self.replication.iter().flat_map(|all| &all.peers);
-        let lag_ms = outboxes.find(|outbox| outbox.region == *name).map(|outbox| {
-            let since_s = outbox.oldest_dirty_since.map_or(now_s, |since| since.seconds);
-            let lag_s = u64::try_from(now_s.saturating_sub(since_s)).unwrap_or(0);
-            lag_s.saturating_mul(1_000)
-        });
-        PeerHealth {
-            last_heard_ms: heartbeat.map(|heartbeat| heartbeat.last_heard_ms),
-            problem: heartbeat.and_then(|heartbeat| heartbeat.problem.clone()),
-            clock_offset_ms: heartbeat.and_then(|heartbeat| heartbeat.clock_offset_ms),
-            council_member: self.council.members.iter().any(|member| member.region == *name),
-            lost: losses.any(|loss| loss.region == *name && !loss.returned),
-            split_brain: self.losses.iter().any(|losses| losses.unsettled.contains(name)),
-            lag_ms,
-            witness: false,
-            feature_level: None,
-            primary_keys: None,
-            home_accounts: None,
-            region: identity.name,
-            incarnation: identity.incarnation,
-        }
     }
 }

@@ -60,7 +60,7 @@ pub struct Problem {
     pub alert: &'static str,
 }
 
-/// The state of one region. `None` means unknown: no node responded, or the nodes are too old to report it.
+/// The state of one region. `None` means unknown: no node responded, or the region needs an upgrade.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RegionSummary {
@@ -136,9 +136,9 @@ pub struct RegionSummary {
 #[derive(Clone, Debug, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Build {
-    /// The version number. All releases before 0.4.0 report 0.1.0.
+    /// The version number.
     pub version: String,
-    /// The commit, or `unknown` for a build outside Git. Releases before 0.4.0 report none.
+    /// The commit, or `unknown` for a build outside Git. A node that needs an upgrade may report none.
     pub commit: Option<String>,
     /// The highest feature level that the build supports.
     pub newest_feature_level: u32,

@@ -22,6 +22,7 @@ mod revocations;
 mod rotation;
 mod seals;
 mod stand_in;
+mod upgrades;
 
 pub(crate) use backup_checks::proof_age_s;
 pub(crate) use backups::{backup_state, continuous_backup};
@@ -37,6 +38,12 @@ use crate::{Problem, ProblemKind, Severity};
 pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     for region in &topology.regions {
+        problems.extend(upgrades::check(topology, region));
+        if topology.is_below_floor(region) {
+            problems.extend(check_below_floor(topology, region));
+            continue;
+        }
+
         problems.extend(availability::check(topology, region));
         problems.extend(nodes::check(topology, region));
         problems.extend(files::check(region));
@@ -58,6 +65,20 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(balancers::check(region));
         problems.extend(replication::check(topology, region));
     }
+    problems
+}
+
+/// Finds what may obstruct the upgrade of a region below the floor, and a split brain that its peers report. Its
+/// quorum and its links say nothing, because its nodes and its peers refuse to work with each other.
+fn check_below_floor(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    let mut problems = availability::access_denied(topology, region);
+    problems.extend(recovery::split_brain(topology, region));
+
+    let supported = region.with_supported_nodes();
+    problems.extend(nodes::check_disks(topology, &supported));
+    problems.extend(files::check(&supported));
+    problems.extend(certificates::check(topology, &supported));
+    problems.extend(seals::check(topology, &supported));
     problems
 }
 

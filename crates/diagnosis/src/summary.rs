@@ -37,7 +37,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
     };
     let backup = rules::backup_state(region);
     let continuous = rules::continuous_backup(region);
-    let builds = rules::builds(region);
+    let builds = rules::builds(region.responses());
     let versions: BTreeSet<String> = builds
         .iter()
         .map(|build| format!("{}/{}", build.version, build.newest_feature_level))
@@ -49,7 +49,7 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         .flat_map(|node| &node.seals)
         .flat_map(|node| &node.seals);
 
-    let stand_in = if answers::is_down(region, &problems) {
+    let stand_in = if answers::is_down(topology, region, &problems) {
         answers::stand_in(topology, region)
     } else {
         None
@@ -84,9 +84,11 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
             .collect(),
         severity: worst(problems.iter().copied()),
         reachability: region.reachability(),
-        nodes_reachable: region.nodes.len(),
-        nodes_queried: region.nodes.len() + region.failures.len(),
-        quorum: if topology.is_up(region) {
+        nodes_reachable: region.responses().count(),
+        nodes_queried: region.responses().count() + region.failures.len(),
+        quorum: if topology.is_below_floor(region) {
+            None
+        } else if topology.is_up(region) {
             Some(true)
         } else {
             region.nodes.first().map(|_| false)

@@ -10,18 +10,19 @@ mod keys;
 mod kmip;
 mod migration;
 mod seals;
+mod upgrades;
 mod versions;
 
 use kms_proto::admin::v1::{
-    AuditTrailStatus, CertificateExpiry, Council, CouncilMember, Member, NodeHealth, PeerHealth,
-    RegionGreeting, RegionIdentity, RegionPair, RegionStatusResponse,
+    AuditTrailStatus, CertificateExpiry, Member, NodeHealth, PeerHealth, RegionStatusResponse,
 };
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 
 use crate::ProblemKind as Kind;
 use crate::Severity::{Failing, Warning};
 use crate::{
-    ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations, Problem, Reachability,
-    Report, Severity, diagnose,
+    ContextObservation, NodeError, NodeObservation, Observations, Problem, Reachability, Report, Severity,
+    diagnose,
 };
 
 const US: &str = "us-east-1";
@@ -62,6 +63,8 @@ fn healthy_node(region: &str, id: u64) -> RegionStatusResponse {
         incarnation: "first".to_owned(),
         node_id: id,
         leader_id: Some(1),
+        feature_level: OLDEST_SERVED_LEVEL,
+        newest_feature_level: OLDEST_SERVED_LEVEL + 1,
         members: (1..=3).map(member).collect(),
         audit_trail: Some(AuditTrailStatus::default()),
         health: Some(NodeHealth {
@@ -352,18 +355,14 @@ fn recreated_region_is_admitted_rather_than_readmitted() {
 }
 
 #[test]
-fn fenced_region_offers_only_the_revocations_of_its_level() {
-    for (level, cause, is_offered) in [
-        (13, "NOT_READMITTED", false),
-        (14, "NOT_READMITTED", true),
-        (14, "ROLLED_BACK", false),
-        (14, "DISMISSED", false),
+fn only_a_restored_region_offers_revocations_of_identities() {
+    for (cause, is_offered) in [
+        ("NOT_READMITTED", true),
+        ("ROLLED_BACK", false),
+        ("DISMISSED", false),
     ] {
         let mut world = World::healthy();
         world.restore(US, cause);
-        for node in world.nodes(US) {
-            node.feature_level = level;
-        }
 
         let text = format!("{:?}", diagnose(&world.0).problems);
         assert_eq!(text.contains("delete access keys"), is_offered, "{text}");
@@ -481,46 +480,5 @@ fn region_outside_an_existing_council_should_be_admitted() {
     assert_eq!(
         report.problems[0].commands,
         ["kmsctl -c us-east-1 council admit ap-southeast-1"]
-    );
-}
-
-#[test]
-fn older_nodes_report_unknown_values_and_still_fail_over() {
-    let mut world = World::healthy();
-    world.disconnect(US);
-    for (region, other) in [(EU, AP), (AP, EU)] {
-        world.nodes(region).for_each(|node| node.health = None);
-        assert!(world.context(region).needs_legacy_responses());
-        let pair = |name: &str, last_heard_ms| RegionPair {
-            identity: Some(RegionIdentity {
-                name: name.to_owned(),
-                ..RegionIdentity::default()
-            }),
-            greeting: Some(RegionGreeting {
-                last_heard_ms,
-                ..RegionGreeting::default()
-            }),
-            ..RegionPair::default()
-        };
-        let member = |name: &str| CouncilMember {
-            region: name.to_owned(),
-            ..CouncilMember::default()
-        };
-        world.context(region).legacy = Some(LegacyResponses {
-            pairs: vec![pair(US, 250_000), pair(other, 300)],
-            council: Council {
-                resolution: 1,
-                members: [US, EU, AP].map(member).into(),
-                ..Council::default()
-            },
-            ..LegacyResponses::default()
-        });
-    }
-    let report = world.expect(&[(Kind::RegionUnreachable, Failing, US)]);
-    assert!(suggests_failover(&report.problems[0]));
-    let summary = &report.regions[1];
-    assert_eq!(
-        (summary.quorum, summary.disk, summary.backup),
-        (Some(true), None, None)
     );
 }

@@ -4,8 +4,9 @@
 //! several clusters that use the same region names.
 
 use kms_proto::admin::v1::{NodeHealth, PeerHealth, RegionStatusResponse};
+use kms_proto::floor::is_below_floor;
 
-use crate::{ContextObservation, NodeError, Observations, Reachability};
+use crate::{ContextObservation, NodeError, Observations, Reachability, RequiredUpgrade, is_too_old};
 
 /// A peer whose heartbeats have been failing for this long is silent. A shorter gap can be a leader election.
 const SILENT_AFTER_MS: u64 = 5_000;
@@ -29,8 +30,12 @@ pub(crate) struct Region<'a> {
     pub(crate) cluster: Option<String>,
     pub(crate) name: String,
     pub(crate) contexts: Vec<&'a ContextObservation>,
-    /// The nodes that responded, each once, ordered by id.
+    /// The nodes that responded and on which the rules may rely, each once, ordered by id.
     pub(crate) nodes: Vec<&'a RegionStatusResponse>,
+    /// The other nodes that responded: those that are too old, or all if the region is below the floor.
+    pub(crate) unchecked_nodes: Vec<&'a RegionStatusResponse>,
+    /// The upgrade that the region's own nodes show it to need.
+    upgrade: Option<RequiredUpgrade>,
     /// The endpoints that did not respond, each with the reason.
     pub(crate) failures: Vec<(&'a str, String)>,
     /// The report of the best-informed node, for the fields that describe the region as a whole.
@@ -48,6 +53,8 @@ pub enum LinkState {
     /// The last heartbeat failed, but the peer responded recently. It has just stopped, or it responds with
     /// an identity or a log position that the sender rejects.
     Faulty,
+    /// The peer responds, but with a feature level below the floor, so the two exchange only heartbeats.
+    BelowFloor,
     /// The peer has stopped responding.
     Silent,
 }
@@ -77,7 +84,7 @@ impl<'a> Topology<'a> {
             }
         }
         for region in &mut topology.regions {
-            region.merge_contexts(observations.now_s);
+            region.merge_contexts();
         }
 
         for (cluster, name) in topology.peer_names() {
@@ -93,7 +100,7 @@ impl<'a> Topology<'a> {
                 None => topology.entry(None, &context.name),
             };
             region.contexts.push(context);
-            region.merge_contexts(observations.now_s);
+            region.merge_contexts();
         }
 
         // A region keeps its row in the report when it goes down.
@@ -179,9 +186,34 @@ impl<'a> Topology<'a> {
         others.filter_map(|other| other.link_to(&region.name)).collect()
     }
 
-    /// Whether `region` has quorum, as seen by the observer or by any peer.
+    /// The upgrade that `region` needs, according to its own nodes or, if they know no level, to its peers.
+    pub(crate) fn required_upgrade(&self, region: &Region<'_>) -> Option<RequiredUpgrade> {
+        if region.upgrade.is_some() || region.best_node().is_some() {
+            return region.upgrade.clone();
+        }
+
+        // A peer that has stopped responding is down, whatever its last level was.
+        let links = self.links_to(region);
+        if links.iter().all(|link| link.state != LinkState::BelowFloor) {
+            return None;
+        }
+
+        // A level only rises, so the highest report is the newest.
+        let level = links.iter().filter_map(|link| link.peer.feature_level).max()?;
+        RequiredUpgrade::of_peer(&region.name, level)
+    }
+
+    /// Whether `region` is running, but below the floor.
+    pub(crate) fn is_below_floor(&self, region: &Region<'_>) -> bool {
+        self.required_upgrade(region)
+            .is_some_and(|upgrade| upgrade.is_region_below_floor)
+    }
+
+    /// Whether `region` has quorum, as seen by the observer or by any peer. A region below the floor counts as
+    /// up, because it needs an upgrade and must never be declared lost instead.
     pub(crate) fn is_up(&self, region: &Region<'_>) -> bool {
         region.has_quorum()
+            || self.is_below_floor(region)
             || self
                 .links_to(region)
                 .iter()
@@ -224,8 +256,8 @@ impl<'a> Topology<'a> {
 }
 
 impl<'a> Region<'a> {
-    /// Rebuilds `nodes`, `failures` and `health` from `contexts`.
-    fn merge_contexts(&mut self, now_s: i64) {
+    /// Rebuilds what is known about the region's nodes from `contexts`.
+    fn merge_contexts(&mut self) {
         let mut nodes = Vec::new();
         let mut failures = Vec::new();
         let mut responding = Vec::new();
@@ -250,22 +282,21 @@ impl<'a> Region<'a> {
         failures.sort();
         failures.dedup_by_key(|(endpoint, _)| *endpoint);
 
-        let reporting = nodes
-            .iter()
-            .filter(|node| node.health.is_some() && is_bootstrapped(node));
-        let reported = reporting
-            .max_by_key(|node| rank(node))
-            .and_then(|node| node.health.clone());
-        let legacy = self.contexts.iter().find_map(|context| context.legacy.as_ref());
-        self.health = reported.or_else(|| legacy.map(|legacy| legacy.to_health(now_s)));
-        self.nodes = nodes;
+        self.upgrade = RequiredUpgrade::of_region(&nodes);
+        let is_region_below_floor = self
+            .upgrade
+            .as_ref()
+            .is_some_and(|upgrade| upgrade.is_region_below_floor);
+        (self.unchecked_nodes, self.nodes) = nodes
+            .into_iter()
+            .partition(|node| is_region_below_floor || is_too_old(node));
+
+        self.health = self.best_node().and_then(|node| node.health.clone());
         self.failures = failures;
 
         // If every member has responded, an unreachable endpoint is that of a removed or a spare node.
         let members = self.best_node().map_or(&[][..], |node| &node.members);
-        let have_all_responded = members
-            .iter()
-            .all(|member| self.nodes.iter().any(|node| node.node_id == member.node_id));
+        let have_all_responded = members.iter().all(|member| self.has_responded(member.node_id));
         if self.has_quorum() && !members.is_empty() && have_all_responded {
             let observed = self.contexts.iter().flat_map(|context| &context.nodes);
             let absent: Vec<&str> = observed
@@ -273,6 +304,28 @@ impl<'a> Region<'a> {
                 .map(|node| node.endpoint.as_str())
                 .collect();
             self.failures.retain(|(endpoint, _)| !absent.contains(endpoint));
+        }
+    }
+
+    /// All nodes that responded, including those that are not checked.
+    pub(crate) fn responses(&self) -> impl Iterator<Item = &'a RegionStatusResponse> {
+        self.nodes.iter().chain(&self.unchecked_nodes).copied()
+    }
+
+    pub(crate) fn has_responded(&self, node_id: u64) -> bool {
+        self.responses().any(|node| node.node_id == node_id)
+    }
+
+    /// Returns a region below the floor with the nodes that are not too old, for the rules about a node's own
+    /// machine. It has no view of its peers.
+    pub(crate) fn with_supported_nodes(&self) -> Self {
+        Self {
+            cluster: self.cluster.clone(),
+            name: self.name.clone(),
+            contexts: self.contexts.clone(),
+            nodes: self.responses().filter(|node| !is_too_old(node)).collect(),
+            upgrade: self.upgrade.clone(),
+            ..Self::default()
         }
     }
 
@@ -298,7 +351,7 @@ impl<'a> Region<'a> {
     }
 
     pub(crate) fn reachability(&self) -> Reachability {
-        if !self.nodes.is_empty() {
+        if self.responses().next().is_some() {
             Reachability::Reachable
         } else if self.contexts.iter().any(|context| context.denial().is_some()) {
             Reachability::Denied
@@ -401,6 +454,9 @@ impl<'a> Region<'a> {
 fn link_state(peer: &PeerHealth) -> LinkState {
     match (peer.last_heard_ms, &peer.problem) {
         (None, _) => LinkState::Unknown,
+        (Some(..HEARTBEAT_VALID_MS), _) if peer.feature_level.is_some_and(is_below_floor) => {
+            LinkState::BelowFloor
+        }
         (Some(..HEARTBEAT_VALID_MS), None) => LinkState::Up,
         (Some(..SILENT_AFTER_MS), Some(_)) => LinkState::Faulty,
         (Some(_), _) => LinkState::Silent,
@@ -412,13 +468,7 @@ fn is_bootstrapped(node: &RegionStatusResponse) -> bool {
 }
 
 fn has_quorum(node: &RegionStatusResponse) -> bool {
-    match &node.health {
-        Some(health) => health.has_quorum && node.leader_id.is_some(),
-        // An older node reports one reason for not serving, and an audit failure takes precedence.
-        None => {
-            node.leader_id.is_some() && (node.not_serving_reason.is_none() || audit_problem(node).is_some())
-        }
-    }
+    node.leader_id.is_some() && node.health.as_ref().is_some_and(|health| health.has_quorum)
 }
 
 /// Why the node cannot write its audit trail.

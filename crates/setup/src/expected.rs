@@ -1,7 +1,7 @@
 //! What the nodes should report once a topology is in force.
 //!
 //! Setup gives every person a copy for `kmsctl status`, so it contains no secret. The copy is a file of its
-//! own, because earlier releases reject unknown fields in `kmsctl.toml`.
+//! own, because `kmsctl.toml` allows no unknown fields.
 
 use crate::files::read_toml;
 use crate::seals::RegionSeals;

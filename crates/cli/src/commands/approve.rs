@@ -4,7 +4,6 @@ use clap::Args;
 use kms_proto::admin::v1::{ApproveRequest, ApproveResponse, CheckApprovalRequest};
 use kms_proto::admin_access::region_of_request_code;
 use serde_json::{Value, json};
-use tonic::Code;
 
 use crate::confirm::confirm;
 use crate::connection::{Connection, Repeat};
@@ -92,12 +91,7 @@ pub(crate) async fn check_all(calls: Vec<(&Connection, CheckApprovalRequest)>) -
     let mut missing = Vec::new();
     for (connection, request) in calls {
         match connection.call(request).await {
-            // A node of an earlier release requires no approvals.
-            Ok(_)
-            | Err(Failure::Service {
-                code: Code::Unimplemented,
-                ..
-            }) => {}
+            Ok(_) => {}
             Err(Failure::ApprovalRequired(requests)) => missing.extend(requests),
             Err(failure) => return Err(failure),
         }

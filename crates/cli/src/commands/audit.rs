@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1::{AuditEvent, AuditFilter, SearchAuditTrailRequest, SearchAuditTrailResponse};
-use kms_trail::{Query, Term, has_all};
+use kms_trail::{Query, Term};
 use prost_types::Timestamp;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::floor::require_floor;
 use crate::output::Format;
 use crate::session::{Session, block_on};
 use crate::{output, parse};
@@ -218,7 +219,7 @@ impl Search {
         };
         let mut listing = Listing::new(session.format(), self.lines);
         let add = |page| listing.add(page);
-        let ends_at_archive = search(session, &criteria, &filter, self.limit, add).await?;
+        let ends_at_archive = search(&connect(session).await?, &filter, self.limit, add).await?;
         listing.finish()?;
         if ends_at_archive {
             output::print_stderr("the audit archive may have more events: add --archive to search it");
@@ -279,8 +280,11 @@ impl EventFilter {
             return Ok(self.clone());
         }
 
-        let unresolved = |cause| Failure::Usage(format!("cannot look up {on} {cause}: use the key ID"));
-        let session = session.ok_or_else(|| unresolved("without a running region"))?;
+        let session = session.ok_or_else(|| {
+            Failure::Usage(format!(
+                "cannot look up {on} without a running region: use the key ID"
+            ))
+        })?;
 
         // The time range is empty, so that the nodes read no records.
         let filter = AuditFilter {
@@ -291,10 +295,8 @@ impl EventFilter {
             filter: Some(filter),
             ..Default::default()
         };
-        let response = page(&session.admin(TIMEOUT)?, request).await?;
-        let key = response
-            .alias_target
-            .ok_or_else(|| unresolved("on a node of an older release"))?;
+        let response = page(&connect(session).await?, request).await?;
+        let key = response.alias_target.ok_or(Failure::Incomplete("AliasTarget"))?;
 
         output::print_stderr(&format!("searching for {key}, to which {on} points now"));
         Ok(Self {
@@ -348,6 +350,13 @@ impl EventFilter {
     }
 }
 
+/// Returns a connection for searches, to nodes that apply every criterion.
+pub(crate) async fn connect(session: &Session) -> Result<Connection, Failure> {
+    let connection = session.admin(TIMEOUT)?;
+    require_floor(&connection).await?;
+    Ok(connection)
+}
+
 async fn page(
     connection: &Connection,
     request: SearchAuditTrailRequest,
@@ -365,17 +374,11 @@ async fn page(
 /// Passes up to `remaining` matching events to `on_page`, one page at a time and newest first. Returns
 /// whether the nodes have no more events, but the region has an archive.
 async fn search(
-    session: &Session,
-    criteria: &EventFilter,
+    connection: &Connection,
     filter: &AuditFilter,
     mut remaining: u32,
     mut on_page: impl FnMut(Vec<AuditEvent>) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {
-    let connection = session.admin(TIMEOUT)?;
-    // Nodes of earlier releases ignore these criteria.
-    let mut terms = criteria.terms();
-    terms.retain(|term| term.is_of_outcome());
-
     let mut marker = None;
     loop {
         let request = SearchAuditTrailRequest {
@@ -383,9 +386,7 @@ async fn search(
             limit: Some(remaining.min(PAGE_EVENTS)),
             marker,
         };
-        let mut response = page(&connection, request).await?;
-        let matches = |event: &AuditEvent| terms.is_empty() || has_all(&event.record, &terms);
-        response.events.retain(matches);
+        let response = page(connection, request).await?;
         remaining = remaining.saturating_sub(u32::try_from(response.events.len()).unwrap_or(remaining));
         on_page(response.events)?;
 
@@ -400,17 +401,13 @@ async fn search(
 }
 
 /// Returns all matching events, newest first.
-async fn collect_events(
-    session: &Session,
-    criteria: &EventFilter,
-    filter: &AuditFilter,
-) -> Result<Vec<AuditEvent>, Failure> {
+async fn collect_events(connection: &Connection, filter: &AuditFilter) -> Result<Vec<AuditEvent>, Failure> {
     let mut events = Vec::new();
     let keep = |page| {
         events.extend(page);
         Ok(())
     };
-    search(session, criteria, filter, u32::MAX, keep).await?;
+    search(connection, filter, u32::MAX, keep).await?;
     Ok(events)
 }
 
@@ -432,7 +429,7 @@ async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<
             ..criteria.filter()
         };
         from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
-        let mut events = collect_events(session, criteria, &filter).await?;
+        let mut events = collect_events(&connect(session).await?, &filter).await?;
 
         // Deduplicate by event ID, because every node records its own copy of an automatic event. Records
         // without an ID are identified by their content.

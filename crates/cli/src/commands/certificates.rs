@@ -11,7 +11,6 @@ use clap::{Args, Subcommand};
 use kms_setup::signer::Signer;
 use kms_setup::topology::Topology;
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::setup::{has_target_options, usage};
 use crate::failure::Failure;
@@ -151,14 +150,6 @@ fn row(holder: &str, kind: &str, expires_at_s: i64) -> Value {
 fn explain(holder: &str, failure: &Failure) -> String {
     let text = failure.to_string();
     match failure {
-        Failure::Service {
-            code: Code::Unimplemented,
-            ..
-        } => {
-            format!(
-                "{holder}: this node's release is too old. Upgrade it, or install its files from `kmsctl setup`"
-            )
-        }
         _ if crate::connection::expiry_in_error(&text).is_some() => {
             format!("{holder}: its admin certificate has expired. See docs/runbooks/expired-certificates.md")
         }

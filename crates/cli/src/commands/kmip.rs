@@ -13,6 +13,7 @@ use kms_proto::admin::v1;
 use serde_json::Value;
 
 use crate::failure::Failure;
+use crate::floor::require_floor;
 use crate::output::Column;
 use crate::pages::Page;
 use crate::session::Session;
@@ -178,6 +179,10 @@ impl KmipCommand {
 /// Recovers an object, and returns the response as JSON.
 async fn recover(session: &Session, id: &str, activate: bool) -> Result<Value, Failure> {
     let admin = session.admin(TIMEOUT)?;
+    if activate {
+        require_floor(&admin).await?;
+    }
+
     let request = v1::RecoverKmipObjectRequest {
         id: id.to_owned(),
         activate,
@@ -187,16 +192,6 @@ async fn recover(session: &Session, id: &str, activate: bool) -> Result<Value, F
     for name in &response.dropped_names {
         output::print_stderr(&format!(
             "note: the object has lost the name {name:?}, which another object has taken."
-        ));
-    }
-
-    let is_active = response
-        .object
-        .as_ref()
-        .is_some_and(|object| object.state == "Active");
-    if activate && !is_active {
-        return Err(Failure::PartlyDone(
-            "the object is recovered, but not Active. Upgrade the nodes, and run the command again.".into(),
         ));
     }
     Ok(message::of(&response))

@@ -98,7 +98,7 @@ Example:
     WaitForNode(restart::WaitForNode),
     /// Finish an upgrade by enabling the features of the new version
     #[command(after_help = "\
-All nodes must be reachable and run the new version. This cannot be undone: earlier versions cannot read
+All nodes must be reachable and run the new version. This cannot be undone: the previous version cannot read
 what the region writes afterwards. Without this command, the region raises the level after one day.")]
     RaiseFeatureLevel {
         /// Feature level to enable [default: the highest level that all nodes support]

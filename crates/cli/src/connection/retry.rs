@@ -14,6 +14,7 @@ use super::encoded::{EncodedCall, Reply};
 use super::errors::{chain, explain_tls_error, in_chain, is_certificate_error};
 use super::{Channel, Connection, Node, Repeat};
 use crate::failure::Failure;
+use crate::floor::unimplemented_call;
 
 /// How long the first round waits for a node's connection and handshake. It doubles with each round.
 const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -23,7 +24,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The reason why one attempt of a call failed.
 enum Attempt {
-    /// The connection or handshake failed, or the node lacks the method. It has not run the call.
+    /// The connection or handshake failed. The node has not received the call.
     NotSent {
         reason: String,
         certificate_refused: bool,
@@ -79,6 +80,9 @@ impl Connection {
                     Ok(reply) => return Ok((node, reply)),
                     Err(Attempt::ErrorResponse(status)) => {
                         let failure = call.failure(&status, &node.url);
+                        if failure.is_unimplemented() {
+                            return Err(unimplemented_call(&self.context, &node.url, &status));
+                        }
                         *may_be_applied |= status.code() != Code::Unavailable && !failure.is_not_served();
 
                         // All nodes of a stand-in would refuse the call.
@@ -222,13 +226,6 @@ impl Node {
         let addressed = if self.is_signed { None } else { addressed };
         match timeout(left, call.send(channel, request, addressed)).await {
             Ok(Ok(reply)) => Ok(reply),
-            Ok(Err(status)) if addressed.is_some() && status.code() == Code::Unimplemented => {
-                Err(Attempt::NotSent {
-                    reason: "the node cannot stand in for this call; upgrade it to release 0.6.0 or later"
-                        .to_owned(),
-                    certificate_refused: false,
-                })
-            }
             Ok(Err(status)) => Err(self.with_earlier_rejection(Attempt::from_status(status))),
             Err(_) => Err(Attempt::TimedOut),
         }

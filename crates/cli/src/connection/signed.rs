@@ -144,7 +144,7 @@ impl SignedClient {
         let json = String::from_utf8_lossy(&self.post(service, &headers, form).await?).into_owned();
         if json.starts_with('<') {
             return Err(Status::unimplemented(
-                "the call succeeded, but a node before 0.5.0 returns its result only to AWS clients",
+                "the call succeeded, but the node returns its result only to AWS clients",
             ));
         }
         Ok(IamResponse { json }.encode_to_vec())

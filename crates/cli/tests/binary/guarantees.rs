@@ -493,7 +493,7 @@ fn failback_and_exclude_report_refused_keys() {
     let begun = stdout(&begun);
     let excluded = stdout(&regions.kmsctl(&["replication", "exclude", "us-east-1"], b""));
     for (shown, text) in [
-        (&begun, "1198 keys moving to us-east-1"),
+        (&begun, "1198 keys moved to us-east-1"),
         (&excluded, "excluded 3 replicas"),
     ] {
         assert!(

@@ -15,3 +15,4 @@ mod nodes;
 mod plain;
 mod runs;
 mod secrets;
+mod upgrades;

@@ -9,6 +9,7 @@ use std::{fs, io::Write};
 
 use kms_proto::admin::v1::admin_server::{Admin, AdminServer};
 use kms_proto::admin::v1::{self as admin, RegionIdentity, RegionPair, SealingKey};
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use kms_proto::kms::v1::kms_server::KmsServer;
 use prost::Message;
 use tempfile::TempDir;
@@ -47,6 +48,10 @@ pub(crate) struct Node {
     /// The latest request, encoded.
     last_request: Mutex<(&'static str, Vec<u8>)>,
     pinned: Mutex<Vec<String>>,
+    /// The response to RegionStatus.
+    pub(crate) status: Mutex<admin::RegionStatusResponse>,
+    /// The response to ListRegionPairs.
+    pub(crate) pairs: Mutex<Vec<RegionPair>>,
 }
 
 impl Node {
@@ -106,6 +111,28 @@ pub(crate) struct Service(pub(crate) Arc<Node>);
 
 #[tonic::async_trait]
 impl Admin for Service {
+    async fn region_status(
+        &self,
+        request: Request<admin::RegionStatusRequest>,
+    ) -> Result<Response<admin::RegionStatusResponse>, Status> {
+        let status = self.0.status.lock().unwrap().clone();
+        self.0.respond("region_status", &request, status).await
+    }
+
+    async fn list_region_pairs(
+        &self,
+        request: Request<admin::ListRegionPairsRequest>,
+    ) -> Result<Response<admin::ListRegionPairsResponse>, Status> {
+        let pairs = self.0.pairs.lock().unwrap().clone();
+        self.0
+            .respond(
+                "list_region_pairs",
+                &request,
+                admin::ListRegionPairsResponse { pairs },
+            )
+            .await
+    }
+
     async fn get_region_identity(
         &self,
         request: Request<admin::GetRegionIdentityRequest>,
@@ -165,12 +192,13 @@ impl Admin for Service {
 
     plain! {
         bootstrap: admin::BootstrapRequest => admin::BootstrapResponse,
-        region_status: admin::RegionStatusRequest => admin::RegionStatusResponse,
         add_node: admin::AddNodeRequest => admin::AddNodeResponse,
         remove_node: admin::RemoveNodeRequest => admin::RemoveNodeResponse,
         set_node_address: admin::SetNodeAddressRequest => admin::SetNodeAddressResponse,
         transfer_leader: admin::TransferLeaderRequest => admin::TransferLeaderResponse,
-        raise_feature_level: admin::RaiseFeatureLevelRequest => admin::RaiseFeatureLevelResponse,
+        raise_feature_level: admin::RaiseFeatureLevelRequest => admin::RaiseFeatureLevelResponse {
+            feature_level: OLDEST_SERVED_LEVEL,
+        },
         trigger_snapshot: admin::TriggerSnapshotRequest => admin::TriggerSnapshotResponse,
         get_certificates: admin::GetCertificatesRequest => admin::GetCertificatesResponse,
         install_certificates: admin::InstallCertificatesRequest => admin::InstallCertificatesResponse,
@@ -192,7 +220,6 @@ impl Admin for Service {
         confirm_root_key_rotation: admin::ConfirmRootKeyRotationRequest => admin::KeyHierarchy,
         cancel_root_key_rotation: admin::CancelRootKeyRotationRequest => admin::KeyHierarchy,
         unpair_region: admin::UnpairRegionRequest => admin::UnpairRegionResponse,
-        list_region_pairs: admin::ListRegionPairsRequest => admin::ListRegionPairsResponse,
         form_council: admin::FormCouncilRequest => admin::FormCouncilResponse { council: Some(council()) },
         admit_to_council: admin::AdmitToCouncilRequest => admin::AdmitToCouncilResponse { council: Some(council()) },
         dismiss_from_council: admin::DismissFromCouncilRequest => admin::DismissFromCouncilResponse {
@@ -279,6 +306,7 @@ impl Admin for Service {
         settle_disputes: admin::SettleDisputesRequest => admin::SettleDisputesResponse,
         give_back_keys: admin::GiveBackKeysRequest => admin::GiveBackKeysResponse {
             moving: 1_198,
+            moved: Some(1_198),
             refused: vec![refusal()],
         },
         exclude_replicas: admin::ExcludeReplicasRequest => admin::ExcludeReplicasResponse {
@@ -420,6 +448,12 @@ impl Regions {
             calls: Mutex::default(),
             last_request: Mutex::default(),
             pinned: Mutex::default(),
+            status: Mutex::new(admin::RegionStatusResponse {
+                feature_level: OLDEST_SERVED_LEVEL,
+                newest_feature_level: OLDEST_SERVED_LEVEL + 1,
+                ..Default::default()
+            }),
+            pairs: Mutex::default(),
         });
         let (certificate, key) = self.authority.issue("localhost");
         let tls = ServerTlsConfig::new()

@@ -115,7 +115,7 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
         );
     }
     let Some(mut doubts) = doubts(region, &partners) else {
-        return unknown("a region runs a release before 0.6.0");
+        return unknown("a region has reported no forecast");
     };
 
     let has_kmip = doubts.remove(KMIP_DOUBT);
@@ -208,7 +208,7 @@ fn stopping_keys(by_reason: &BTreeMap<String, u64>) -> Option<String> {
     ))
 }
 
-/// The reasons why the partners may decide some calls differently. `None` if a region is too old to report them.
+/// The reasons why the partners may decide some calls differently. `None` if a region has reported no forecast.
 fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeSet<&'r str>> {
     let own = forecast_of(region)?;
     let mut doubts: BTreeSet<&str> = own.doubts.iter().map(String::as_str).collect();
@@ -280,9 +280,7 @@ fn missing_route(
     partners: &[&Region<'_>],
 ) -> Option<&'static str> {
     let endpoints = http_endpoints(topology, region);
-    let reason = if forecast_of(region).is_none() {
-        "its release does not report balancers"
-    } else if partners.is_empty() && !is_checked(region) {
+    let reason = if partners.is_empty() && !is_checked(region) {
         "no balancer checks it"
     } else if !is_checked(region) || !partners.iter().all(|partner| is_checked(partner)) {
         plural(

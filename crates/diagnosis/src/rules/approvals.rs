@@ -28,7 +28,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     let problem = Problem::warning(ProblemKind::ApprovalsDiffer, region, summary)
         .effect("Callers are not affected. One operator alone can obtain a root key or an access key there.")
         .advice(format!(
-            "Upgrade nodes that are older than 0.4.0. Set `approvals = true` {}",
+            "Set `approvals = true` {}",
             region.how_to_set("at the top", "under [admin]")
         ));
     Some(problem)

@@ -53,9 +53,12 @@ fn lacks_quorum(region: &Region<'_>) -> bool {
     !region.has_quorum() && region.every_majority_has(|_| true)
 }
 
-fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
-    let is_checked = !region.nodes.is_empty();
-    let nothing_is_checked = topology.regions.iter().all(|region| region.nodes.is_empty());
+pub(super) fn access_denied(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    let is_checked = region.reachability() == Reachability::Reachable;
+    let nothing_is_checked = topology
+        .regions
+        .iter()
+        .all(|region| region.reachability() != Reachability::Reachable);
 
     let mut problems = Vec::new();
     for (endpoint, reason) in region

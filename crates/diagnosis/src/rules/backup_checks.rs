@@ -61,7 +61,7 @@ fn explain(topology: &Topology<'_>, region: &Region<'_>, cause: &str, text: &str
         "other_history" => take_over(
             problem(ProblemKind::BackupStoreConflict)
                 .effect("This region is backed up, but a restore may ask which history to give up.")
-                .advice("Stop the other one, or give it a store of its own. Giving it up needs feature level 13."),
+                .advice("Stop the other one, or give it a store of its own."),
         ),
         "rolled_back" => problem(ProblemKind::BackupStoreConflict)
             .failing_if(true)
@@ -102,7 +102,7 @@ fn unproved_because(region: &Region<'_>, reason: &str) -> Problem {
     Problem::warning(ProblemKind::RestoreUnproved, region, summary)
         .effect("Callers are not affected. Old backups are kept until a newer one is proved.")
         .advice(
-            "A leader of release 0.5.0 or later rehearses soon after it starts. If this lasts, run \
+            "A leader rehearses soon after it starts. If this lasts, run \
              `kmsd verify-backup --config FILE --newest` on a node.",
         )
 }

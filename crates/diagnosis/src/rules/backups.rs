@@ -88,7 +88,7 @@ pub(crate) fn backup_state(region: &Region<'_>) -> Option<(BackupState, Option<u
     let reports = || region.node_health().map(|(_, health)| health);
     let interval_s = reports().filter_map(|health| health.backup_interval_s).max();
     let age_s = reports().filter_map(|health| health.backup_age_s).min();
-    // An older node may hold backups that it does not report.
+    // A sealed node may hold backups that it does not report.
     let all_report = region.best_node().is_some() && reports().count() == region.nodes.len();
     let state = match (interval_s, age_s) {
         (Some(interval_s), Some(age_s)) if age_s <= interval_s.saturating_mul(2) => BackupState::Ok,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use kms_proto::admin::v1::NodeHealth;
+use kms_proto::admin::v1::{NodeHealth, RegionStatusResponse};
 use kms_text::count;
 
 use super::seals::is_sealed;
@@ -39,6 +39,12 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     RULES.iter().filter_map(|rule| rule(topology, region)).collect()
 }
 
+/// Applies only the rules for disks that cannot be written.
+pub(super) fn check_disks(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
+    let problems = [disk_full(topology, region), audit_failing(topology, region)];
+    problems.into_iter().flatten().collect()
+}
+
 /// The ids of the nodes whose health report satisfies `test`; `None` if there are none.
 pub(super) fn nodes_where(region: &Region<'_>, test: impl Fn(&NodeHealth) -> bool) -> Option<Vec<u64>> {
     let matching = region.node_health().filter(|(_, health)| test(health));
@@ -55,7 +61,7 @@ fn silent_members(region: &Region<'_>) -> Vec<u64> {
     members
         .filter(|member| member.last_heard_ms.is_none_or(|ms| ms >= MEMBER_SILENT_MS))
         .map(|member| member.node_id)
-        .filter(|id| region.nodes.iter().all(|node| node.node_id != *id))
+        .filter(|id| !region.has_responded(*id))
         .collect()
 }
 
@@ -342,11 +348,11 @@ fn clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     Some(problem.show_nodes(topology, region))
 }
 
-/// The distinct builds that the region's nodes run.
-pub(crate) fn builds(region: &Region<'_>) -> Vec<Build> {
+/// The distinct builds that these nodes run.
+pub(crate) fn builds<'a>(responses: impl Iterator<Item = &'a RegionStatusResponse>) -> Vec<Build> {
     let mut ids_by_build: BTreeMap<_, Vec<u64>> = BTreeMap::new();
-    for node in &region.nodes {
-        // Release 0.1.0 supports level 1, but does not report a level.
+    for node in responses {
+        // A binary that reports no level supports the first.
         let level = node.newest_feature_level.max(1);
         let build = (&node.software_version, level, &node.software_commit);
         ids_by_build.entry(build).or_default().push(node.node_id);
@@ -376,7 +382,7 @@ fn describe_build(build: &Build) -> String {
 }
 
 fn version_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let builds = builds(region);
+    let builds = builds(region.nodes.iter().copied());
     if builds.len() < 2 {
         return None;
     }

@@ -1,6 +1,6 @@
 //! Problems that follow a failover or a restore: split brain, fences, orphaned keys and rolled-back changes.
 
-use kms_proto::admin::v1::{NodeHealth, RegionStatusResponse};
+use kms_proto::admin::v1::NodeHealth;
 use kms_text::{count, plural};
 
 use super::availability::serving_stand_in;
@@ -20,7 +20,6 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         keys_without_primary(topology, region),
         settings_disputed(topology, region),
         rolled_back_changes(topology, region),
-        outdated_site(topology, region),
     ];
     problems.into_iter().flatten().collect()
 }
@@ -76,7 +75,7 @@ pub(crate) fn is_in_split_brain(topology: &Topology<'_>, region: &Region<'_>) ->
     }
 }
 
-fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
+pub(super) fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let name = &region.name;
     let effect = "Both sides can act as primary for the same keys and accounts. New ciphertexts may not \
                   decrypt on the other side, and revocations do not reach it.";
@@ -138,9 +137,6 @@ fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     )
 }
 
-/// The feature level from which failovers keep every revocation, and a fenced region accepts those of identities.
-const KEPT_REVOCATIONS_LEVEL: u32 = 14;
-
 fn lost_revocations(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let items = positive_count(region, |health| Some(health.lost_revocations))?;
     let summary = format!(
@@ -167,9 +163,8 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         .as_ref()
         .and_then(|health| health.fence_cause.as_deref());
 
-    let level = region.best_node().map_or(0, |node| node.feature_level);
     let is_restored = !matches!(cause, Some("ROLLED_BACK" | "DISMISSED" | "NOT_ADMITTED"));
-    let identities = if level >= KEPT_REVOCATIONS_LEVEL && is_restored {
+    let identities = if is_restored {
         " In accounts whose home it was, you can also delete access keys and remove permissions."
     } else {
         ""
@@ -214,15 +209,6 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
             region,
             problem("it was restored, and its peers have not readmitted it"),
         ),
-        _ if is_behind_upgraded_region(topology, region) => problem(reason.unwrap_or_default())
-            .advice(format!(
-                "It cannot receive revoked grants below feature level {KEPT_REVOCATIONS_LEVEL}, and stays fenced while \
-                 a partner has any for it. Upgrade its nodes, one at a time."
-            ))
-            .run(
-                "raise its feature level after the upgrade",
-                [topology.command(region, &["region", "raise-feature-level"])],
-            ),
         _ => problem(reason.unwrap_or_default())
             .advice(
                 "Once it is readmitted and has caught up with every peer, the fence is lifted automatically.",
@@ -370,35 +356,6 @@ fn settings_disputed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
             [topology.command(region, &["disaster", "review"])],
         );
     Some(problem)
-}
-
-/// Whether a site is below [`KEPT_REVOCATIONS_LEVEL`], and another region of its cluster has reached it.
-fn is_behind_upgraded_region(topology: &Topology<'_>, region: &Region<'_>) -> bool {
-    let is_upgraded = |other: &Region<'_>| {
-        other.cluster == region.cluster
-            && other
-                .best_node()
-                .is_some_and(|node| node.feature_level >= KEPT_REVOCATIONS_LEVEL)
-    };
-    let is_behind = region
-        .best_node()
-        .is_some_and(|node| node.feature_level < KEPT_REVOCATIONS_LEVEL);
-
-    is_behind && !topology.is_witness(region) && topology.regions.iter().any(is_upgraded)
-}
-
-/// A site that is too old to report its revocations, beside one whose release promises to keep them.
-fn outdated_site(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
-    let is_old = |node: &&RegionStatusResponse| node.newest_feature_level < KEPT_REVOCATIONS_LEVEL;
-    if !is_behind_upgraded_region(topology, region) || !region.nodes.iter().all(is_old) {
-        return None;
-    }
-
-    let summary = format!("{} runs an older release than the other regions.", region.name);
-    let problem = Problem::warning(ProblemKind::VersionSkew, region, summary)
-        .effect("A failover from or to it can undo revocations that have not been replicated.")
-        .advice("Upgrade its nodes, one at a time.");
-    Some(problem.show_nodes(topology, region))
 }
 
 fn rolled_back_changes(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {

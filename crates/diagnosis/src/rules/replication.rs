@@ -27,6 +27,7 @@ fn replication_lag(topology: &Topology<'_>, region: &Region<'_>) -> Option<Probl
         .others(region)
         .into_iter()
         .filter(|other| topology.is_up(other) && !other.is_fenced() && !topology.is_failed_over(other))
+        .filter(|other| !topology.is_below_floor(other))
         .filter_map(|other| Some((&other.name, region.peer(&other.name)?.lag_ms?)))
         .filter(|(_, lag_ms)| *lag_ms >= LAG_MAX_MS)
         .collect();

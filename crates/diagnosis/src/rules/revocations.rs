@@ -32,45 +32,47 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
             .collect()
     };
     let lacking = ids(&|node| node.revoked_certificates.iter().any(is_incomplete));
-    let older = ids(&|node| node.revoked_certificates.is_empty() && !known.is_empty());
     let unsaved = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_save_failed));
     let unshared = ids(&|node| node.revoked_certificates.iter().any(|own| own.has_sharing_failed));
 
     let kind = ProblemKind::RevocationMissing;
     let name = &region.name;
-    let problem = if !lacking.is_empty() {
-        Problem::failing(kind, region, format!("A certificate revocation has not reached {} of {name}.", nodes(&lacking)))
-            .advice("Run `kmsctl certificates revoke` again without a holder. If the CA is your own, install its list on every node.")
-    } else if !older.is_empty() {
-        Problem::warning(kind, region, format!("Certificate revocations cannot be checked on {} of {name}.", nodes(&older)))
-            .advice("Upgrade nodes that are older than 0.5.0. Until then, install the lists from `kmsctl setup` there.")
-    } else {
-        let (failed, place, effect) = if !unsaved.is_empty() {
-            (
-                unsaved,
-                "the data folder",
-                "A restart may undo the revocation there.",
-            )
-        } else if !unshared.is_empty() {
-            (
-                unshared,
-                "the region's state",
-                "Backups lack the revocation, and returning nodes may miss it.",
-            )
-        } else {
-            return None;
-        };
-
+    if !lacking.is_empty() {
         let summary = format!(
-            "Writing a revocation list to {place} failed on {} of {name}.",
-            nodes(&failed)
+            "A certificate revocation has not reached {} of {name}.",
+            nodes(&lacking)
         );
-        let advice = "Fix the error in the node's log. The node retries automatically.";
-        return Some(
-            Problem::warning(kind, region, summary)
-                .effect(effect)
-                .advice(advice),
-        );
+        let problem = Problem::failing(kind, region, summary)
+            .effect("The holder of a revoked certificate may still have access there.")
+            .advice(
+                "Run `kmsctl certificates revoke` again without a holder. If the CA is your own, install its list on \
+                 every node.",
+            );
+        return Some(problem);
+    }
+
+    let (failed, place, effect) = if !unsaved.is_empty() {
+        (
+            unsaved,
+            "the data folder",
+            "A restart may undo the revocation there.",
+        )
+    } else if !unshared.is_empty() {
+        (
+            unshared,
+            "the region's state",
+            "Backups lack the revocation, and returning nodes may miss it.",
+        )
+    } else {
+        return None;
     };
-    Some(problem.effect("The holder of a revoked certificate may still have access there."))
+
+    let summary = format!(
+        "Writing a revocation list to {place} failed on {} of {name}.",
+        nodes(&failed)
+    );
+    let problem = Problem::warning(kind, region, summary)
+        .effect(effect)
+        .advice("Fix the error in the node's log. The node retries automatically.");
+    Some(problem)
 }

@@ -34,12 +34,12 @@ fn incomplete(region: &Region<'_>) -> Option<Problem> {
     {
         (
             format!("Node {node} of {name} lacks stand-in partners that other nodes have."),
-            "Give all nodes the same release and the same [stand_in] section.",
+            "Give all nodes the same [stand_in] section.",
         )
     } else if let Some((partner, _)) = reports().find(|(_, is_set_up)| !**is_set_up) {
         (
             format!("{name} stands in for {partner}, but the two do not exchange all revocations."),
-            "The regions must be paired, run at feature level 13, and list each other under [stand_in] on every node.",
+            "The regions must be paired, and list each other under [stand_in] on every node.",
         )
     } else if region.node_health().any(|(_, health)| health.balancer_outdated) {
         (
@@ -83,18 +83,25 @@ fn unprotected(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
 
 /// While the partner responds, the rules for recovery report the split brain.
 fn superseded(topology: &Topology<'_>, region: &Region<'_>, partner: &str) -> Option<Problem> {
-    if topology
+    let observed = topology
         .others(region)
-        .iter()
-        .any(|other| other.name == partner && other.best_node().is_some())
-    {
+        .into_iter()
+        .find(|other| other.name == partner);
+    if observed.is_some_and(|other| other.best_node().is_some()) {
         return None;
     }
+
     let name = &region.name;
     let summary = format!("{partner} declared {name} lost with break-glass, and cannot be queried now.");
+    let problem = Problem::failing(ProblemKind::SplitBrain, region, summary).effect(format!(
+        "Load balancers send no callers to {name}, because it lacks the revocations of {partner}."
+    ));
+    if observed.is_some_and(|other| topology.is_below_floor(other)) {
+        return Some(problem.advice(format!("Upgrade {partner}, which is running, and then settle.")));
+    }
+
     let promote = ["disaster", "promote", "--lost", partner, "--break-glass"];
-    let problem = Problem::failing(ProblemKind::SplitBrain, region, summary)
-        .effect(format!("Load balancers send no callers to {name}, because it lacks the revocations of {partner}."))
+    let problem = problem
         .advice(format!(
             "Settle when {partner} returns. Otherwise, two operators can break the glass here too, and must then repeat \
              the revocations that were made there."
@@ -118,7 +125,7 @@ fn unchecked(region: &Region<'_>) -> Option<Problem> {
     );
     let problem = Problem::warning(ProblemKind::RevocationsUnchecked, region, summary)
         .effect(format!("Credentials and keys that were revoked in {partners} may still work here."))
-        .advice("Repeat recent revocations here. The warning ends when the regions reach each other and have the same feature level.");
+        .advice("Repeat recent revocations here. The warning ends when the regions replicate to each other again.");
     Some(problem)
 }
 

@@ -111,7 +111,7 @@ fn differences_between_the_sites_qualify_the_answer() {
     expect(&world, LoseRegion, Partial, "2 keys stop (missing alias)");
 
     world.health(EU, |health| health.outage_forecast = None);
-    expect(&world, LoseRegion, Unknown, "a release before");
+    expect(&world, LoseRegion, Unknown, "has reported no forecast");
 }
 
 #[test]

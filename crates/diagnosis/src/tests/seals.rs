@@ -11,6 +11,7 @@ fn problem_of_sealed_region(seals: &[SealStatus]) -> Problem {
             cluster: node.cluster.clone(),
             region: node.region.clone(),
             node_id: node.node_id,
+            newest_feature_level: node.newest_feature_level,
             not_serving_reason: Some("sealed: no seal opens".to_owned()),
             seals: Some(NodeSeals {
                 sealed: true,

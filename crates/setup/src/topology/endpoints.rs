@@ -30,7 +30,7 @@ pub(crate) struct StandIn {
     regions: Vec<String>,
     #[serde(default)]
     guest_sessions: bool,
-    /// Omitted unless it is set, because nodes of release 0.4.0 reject it.
+    /// Omitted unless it is set, so that the files which were generated without it stay the same.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forward_plaintexts: bool,
     /// The regions store this setting in their state.

@@ -17,6 +17,7 @@ use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::floor::require_floor;
 use crate::output::{Column, Format};
 use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
@@ -169,6 +170,7 @@ impl Create {
         let connection = session.admin(TIMEOUT)?;
         let principal = format!("arn:aws:iam::{}:user/{}", self.account_id, self.user);
         if self.existing_user || is_interactive(self.yes) {
+            require_floor(&connection).await?;
             let request = CreateAccessKeyRequest {
                 principal: String::new(),
                 existing_user: Some(principal.clone()),
@@ -180,12 +182,6 @@ impl Create {
                         code: Code::NotFound, ..
                     },
                 ) => failure,
-                // An older node sees only the empty principal.
-                Err(Failure::Service { message, .. }) if message.starts_with("principal: ") => {
-                    Failure::Usage(
-                        "the node must be upgraded before it can check that the user exists".to_owned(),
-                    )
-                }
                 Err(failure) => return Err(failure),
             };
             if self.existing_user {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use kms_proto::admin::v1::{CopyAuditTrailRequest, CopyAuditTrailResponse, RegionStatusRequest};
 use tokio::time::{Instant, sleep};
-use tonic::Code;
 
 use super::TIMEOUT;
 use crate::connection::Connection;
@@ -25,8 +24,8 @@ pub(crate) struct TrailCopy {
 }
 
 impl TrailCopy {
-    /// Copies the node's existing lines. Returns `None`, with a warning, if they cannot be read or no member
-    /// supports copying: that must not prevent the replacement of a dead node.
+    /// Copies the node's existing lines. Returns `None`, with a warning, if they cannot be read: that must not
+    /// prevent the replacement of a dead node.
     ///
     /// # Errors
     /// When the trail is readable, but no member can store it.
@@ -42,16 +41,7 @@ impl TrailCopy {
         let mut is_unwritable = false;
         for holder_id in members.into_iter().filter(|member| *member != node_id) {
             let request = CopyAuditTrailRequest { node_id, holder_id };
-            let progress = match catch_up(&connection, request).await {
-                Err(Failure::Service {
-                    code: Code::Unimplemented,
-                    ..
-                }) => {
-                    problems.push("the responding node runs an older version".to_owned());
-                    break;
-                }
-                progress => progress?,
-            };
+            let progress = catch_up(&connection, request).await?;
             if progress.caught_up {
                 return Ok(Some(Self { connection, request }));
             }

@@ -168,7 +168,7 @@ async fn query_all(nodes: Vec<(String, Connection)>) -> (Vec<Value>, Vec<String>
 async fn query(connection: &Connection) -> Result<Vec<Value>, Failure> {
     let status = query_node(connection).await?;
     let holder = format!("{}/node-{}", status.region, status.node_id);
-    // A sealed node reports no health, and an older one lacks GetCertificates.
+    // A sealed node reports no health.
     let expiries = match status.health {
         Some(health) => health.certificates,
         None => connection.call(GetCertificatesRequest {}).await?.expiries,

@@ -33,7 +33,7 @@ const KEYS_UNCHECKED: &str = "access keys that these people created still work, 
 const BY_FILES: &str = "The nodes still accept these certificates until they have the lists. Run `kmsctl setup` \
     again, and install the files that it writes on every node. A node whose kmsd.toml changes needs a restart.";
 
-const PARTLY: &str = "The other nodes may still accept these certificates. At feature level 13, they get the lists when they \
+const PARTLY: &str = "The other nodes may still accept these certificates. They get the lists when they \
     rejoin. Check that with `kmsctl status`, or run this command again without a holder.";
 
 const NEW_KEYS_FIRST: &str = "Run `kmsctl setup`, and install the nodes' new certificates and keys, but not yet the lists or \

@@ -156,9 +156,11 @@ fn layout_json(region: &RegionLayout<'_>) -> Value {
     json!({
         "Context": region.context,
         "Up": region.is_up,
+        "BelowFloor": region.is_below_floor,
         "FailedOver": region.is_failed_over,
         "BestNodeId": region.best_node.map(|node| node.node_id),
         "Nodes": nodes.collect::<Vec<_>>(),
+        "UncheckedNodeIds": region.unchecked_node_ids,
         "Failures": failures.collect::<Vec<_>>(),
         "Links": links.collect::<Vec<_>>(),
     })

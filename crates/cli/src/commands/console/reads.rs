@@ -234,7 +234,7 @@ async fn search(session: &Session, filter: Filter, marker: Option<String>) -> Re
         limit: Some(PAGE_EVENTS),
         marker,
     };
-    let connection = session.admin(audit::TIMEOUT)?;
+    let connection = audit::connect(session).await?;
     Ok(message::of(
         &connection.call_large(request, audit::ANSWER_BYTES_MAX).await?,
     ))

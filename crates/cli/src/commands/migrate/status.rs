@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{connect_to_stand_in, region_status, stand_ins};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::floor::require_floor;
 use crate::json as message;
 use crate::output::{self, Column};
 use crate::pages::Page;
@@ -68,6 +69,8 @@ pub(super) async fn run(session: &Session) -> Result<(), Failure> {
 }
 
 pub(super) async fn adopted_keys(admin: &Connection) -> Result<ListAdoptedKeysResponse, Failure> {
+    require_floor(admin).await?;
+
     Page::ALL
         .fetch_listing(async |limit, marker| admin.call(ListAdoptedKeysRequest { limit, marker }).await)
         .await
@@ -243,13 +246,10 @@ fn pauses_in(region: &str, listing: &ListAdoptedKeysResponse) -> Vec<String> {
 
 /// Says why the table may lack callers of a region.
 fn gap_in(region: &str, listing: Result<&ListAdoptedKeysResponse, &Failure>) -> Option<String> {
-    match listing {
-        Err(failure) => Some(format!(
-            "Warning: the callers that the stand-in {region} has served are missing: {failure}"
-        )),
-        Ok(listing) => (!listing.records_failed_attempts)
-            .then(|| format!("Warning: {region} records no failed attempts until it has feature level 14.")),
-    }
+    let failure = listing.err()?;
+    Some(format!(
+        "Warning: the callers that the stand-in {region} has served are missing: {failure}"
+    ))
 }
 
 fn key_remarks(keys: &[AdoptedKey]) -> Vec<String> {

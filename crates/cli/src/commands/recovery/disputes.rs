@@ -3,7 +3,6 @@
 use kms_proto::admin::v1::{Dispute, ListDisputesRequest, ListDisputesResponse, SettleDisputesRequest};
 use kms_text::count;
 use serde_json::{Value, json};
-use tonic::Code;
 
 use super::failback::KeySelection;
 use crate::failure::Failure;
@@ -30,15 +29,10 @@ async fn fetch_page(
     limit: Option<i32>,
     marker: Option<String>,
 ) -> Result<ListDisputesResponse, Failure> {
-    let connection = session.admin(TIMEOUT)?;
-    match connection.call(ListDisputesRequest { limit, marker }).await {
-        // A region with a node that lacks the call is below the feature level that has disputes.
-        Err(Failure::Service {
-            code: Code::Unimplemented,
-            ..
-        }) => Ok(ListDisputesResponse::default()),
-        outcome => outcome,
-    }
+    session
+        .admin(TIMEOUT)?
+        .call(ListDisputesRequest { limit, marker })
+        .await
 }
 
 /// Tells the operator if disputes are open. This never fails the command that it accompanies.
@@ -147,14 +141,6 @@ async fn settle_each(
         match connection.call(request).await {
             Ok(_) => {}
             Err(Failure::ApprovalRequired(requests)) => unapproved.extend(requests),
-            Err(Failure::Service {
-                code: Code::Unimplemented,
-                exception,
-                ..
-            }) if exception == "Unimplemented" => {
-                let text = "this region has no disputes, because a node runs a release that predates them";
-                return Err(Failure::Usage(text.to_owned()));
-            }
             Err(failure @ Failure::Service { .. }) => {
                 if arns.len() > 1 {
                     output::print_stderr(&format!("{arn}: {failure}"));

@@ -16,6 +16,7 @@ use crate::commands::multi_region::replication::REFUSED;
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::floor::require_floor;
 use crate::output::Column;
 use crate::pages::{self, Page};
 use crate::progress::ProgressLines;
@@ -311,10 +312,7 @@ impl GiveBack {
         let outcome = fail_back(session, region).await?;
         let value = message::of(&outcome);
         output::print(session.format(), &value, || {
-            let done = match outcome.moved {
-                Some(moved) => format!("{} moved to {region}", count(moved, "key")),
-                None => format!("{} moving to {region}", count(outcome.moving, "key")),
-            };
+            let done = format!("{} moved to {region}", count(outcome.moved(), "key"));
             match pages::rows(&value, "Refused") {
                 [] => done,
                 refused => format!("{done}; not moved:\n\n{}", output::list(refused, REFUSED)),
@@ -342,6 +340,8 @@ pub(crate) async fn give_back(
     connection: &Connection,
     region: &str,
 ) -> Result<GiveBackKeysResponse, Failure> {
+    require_floor(connection).await?;
+
     let mut sum = GiveBackKeysResponse::default();
     let mut progress = ProgressLines::start();
     loop {
@@ -350,11 +350,10 @@ pub(crate) async fn give_back(
             marker: sum.next_marker.take(),
         };
         let page = connection.call(request).await?;
-        let has_stalled =
-            page.moving > 0 && page.unfinished > 0 && page.moved == Some(0) && page.declined == 0;
+        let has_stalled = page.moving > 0 && page.unfinished > 0 && page.moved() == 0 && page.declined == 0;
 
         sum.moving += page.moving;
-        sum.moved = page.moved.map(|moved| moved + sum.moved.unwrap_or(0));
+        sum.moved = Some(sum.moved() + page.moved());
         sum.unfinished += page.unfinished;
         sum.declined += page.declined;
         sum.refused.extend(page.refused);
@@ -365,10 +364,7 @@ pub(crate) async fn give_back(
         let line = if marker.is_empty() {
             describe_catch_up(connection, region).await
         } else {
-            format!(
-                "{} moved to {region}",
-                count(sum.moved.unwrap_or(sum.moving), "key")
-            )
+            format!("{} moved to {region}", count(sum.moved(), "key"))
         };
         progress.report(&format!("In progress: {line}"));
         sum.next_marker = Some(marker);

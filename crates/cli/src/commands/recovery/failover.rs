@@ -26,8 +26,8 @@ use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
-/// The time limit for the call that starts a failover. The server collects votes, and in release 0.5.0 then waits up to
-/// a minute for the keys to have a primary.
+/// The time limit for the call that starts a failover. The server collects votes, and may then wait for the keys to
+/// have a primary.
 pub(crate) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a command follows a failover that makes no progress.

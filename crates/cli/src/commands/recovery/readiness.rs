@@ -10,7 +10,6 @@ use kms_proto::admin::v1::{
 };
 use serde::Deserialize;
 use serde_json::Value;
-use tonic::Code;
 
 use self::report::Report;
 use crate::commands::migrate::previous_services;
@@ -125,7 +124,7 @@ impl Readiness {
             stand_in: self.to.clone(),
             marker,
         };
-        region.call(request).await.map_err(explain_old_release)
+        region.call(request).await
     }
 
     async fn evaluate(
@@ -138,22 +137,6 @@ impl Readiness {
             stand_in: self.to.clone(),
             samples: samples.to_vec(),
         };
-        region
-            .call_large(request, RESPONSE_BYTES_MAX)
-            .await
-            .map_err(explain_old_release)
+        region.call_large(request, RESPONSE_BYTES_MAX).await
     }
-}
-
-fn explain_old_release(mut failure: Failure) -> Failure {
-    if let Failure::Service {
-        code: Code::Unimplemented,
-        message,
-        endpoint,
-        ..
-    } = &mut failure
-    {
-        *message = format!("the readiness report needs release 0.4.0 or later: upgrade {endpoint}");
-    }
-    failure
 }

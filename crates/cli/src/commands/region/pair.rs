@@ -15,6 +15,7 @@ use crate::commands::approve;
 use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::floor::require_floor;
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
@@ -158,16 +159,10 @@ async fn pin(
     response: &GetRegionIdentityResponse,
     pinned_only: bool,
 ) -> Result<PairRegionResponse, Failure> {
-    let request = pair_request(response, pinned_only);
-    let paired = connection.call(request).await?;
-    if pinned_only && paired.pair.as_ref().is_none_or(|pair| !pair.pinned_only) {
-        return Err(Failure::Usage(
-            "the identity was pinned, but the node's version ignores --pinned-only: upgrade the region and \
-             repeat the command"
-                .to_owned(),
-        ));
+    if pinned_only {
+        require_floor(connection).await?;
     }
-    Ok(paired)
+    connection.call(pair_request(response, pinned_only)).await
 }
 
 /// Formats an identity with the fingerprints that an operator compares.

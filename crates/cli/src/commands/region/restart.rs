@@ -1,5 +1,6 @@
 //! `kmsctl region check-restart` and `wait-for-node`, which a script runs before and after it restarts a node.
 
+mod floor;
 pub(in crate::commands) mod rules;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[command(after_help = "\
 A restart is safe if the node's files would start it, one of its seals opens unattended, and the other voters
 form a working majority. The command restarts nothing and holds no lock, so check one node at a time.
+It refuses if the region or one of its peers is too old for this kmsctl, and says how to upgrade it.
 
 It exits with status 5 if the restart needs a repair or an option, and with 6 if nodes are not ready.
 In the JSON output, Restart is false if --if-outdated finds no reason for a restart.")]
@@ -78,6 +80,11 @@ impl CheckRestart {
             connection,
             others,
         } = query(session, self.node_id).await?;
+
+        let mut nodes = Vec::from_iter(others.iter().chain([&node]));
+        nodes.sort_by_key(|node| node.node_id);
+        floor::check(session, self.node_id, &nodes).await?;
+
         let needs_restart = match &self.if_outdated {
             Some(installed) => rules::is_outdated(&node, installed)?,
             None => true,

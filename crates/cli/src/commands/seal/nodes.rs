@@ -13,6 +13,7 @@ use crate::commands::region::status::query_node;
 use crate::commands::status::in_parallel;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::floor::require_release;
 use crate::output;
 use crate::session::{Session, TIMEOUT};
 
@@ -57,6 +58,14 @@ impl Node {
     }
 }
 
+fn seals_of(status: &RegionStatusResponse) -> Result<NodeSeals, Failure> {
+    // An old node that reports its seals can still be unsealed, which its upgrade may need.
+    if status.seals.is_none() {
+        require_release(status)?;
+    }
+    status.seals.clone().ok_or(Failure::Incomplete("Seals"))
+}
+
 impl Nodes {
     /// Queries all nodes. Fails only if none responds.
     pub(in crate::commands) async fn survey(session: &Session) -> Result<Self, Failure> {
@@ -68,16 +77,13 @@ impl Nodes {
         let mut missing = Vec::new();
         let mut first_failure = None;
         for (url, response, connection) in LocalSet::new().run_until(in_parallel(queries)).await {
-            match response.map(|status| (status.seals.clone(), status)) {
-                Ok((Some(seals), status)) => nodes.push(Rc::new(Node {
+            match response.and_then(|status| Ok((seals_of(&status)?, status))) {
+                Ok((seals, status)) => nodes.push(Rc::new(Node {
                     id: status.node_id,
                     connection,
                     status,
                     seals,
                 })),
-                Ok((None, _)) => missing.push(format!(
-                    "{url}: this version of kmsd cannot manage seals: upgrade it"
-                )),
                 Err(failure) => {
                     let text = failure.to_string();
                     let reason = text.lines().last().unwrap_or_default().trim();
@@ -90,13 +96,9 @@ impl Nodes {
             }
         }
         let Some(best) = nodes.iter().max_by_key(|node| node.status.applied_index).cloned() else {
-            return Err(match first_failure {
-                Some(failure) => failure,
-                None if missing.is_empty() => {
-                    Failure::Usage("the context has no admin_endpoints in kmsctl.toml".to_owned())
-                }
-                None => Failure::PartlyDone(missing.join("\n")),
-            });
+            return Err(first_failure.unwrap_or_else(|| {
+                Failure::Usage("the context has no admin_endpoints in kmsctl.toml".to_owned())
+            }));
         };
         let place = |node: &Node| format!("{}/{}", node.status.cluster, node.status.region);
         if let Some(stranger) = nodes.iter().find(|node| place(node) != place(&best)) {

@@ -73,10 +73,6 @@ pub(super) async fn compare_store(
                 format!("{name} has to adopt the backup store {}.", plan.location),
             )
         }
-        Err(Failure::Service {
-            code: tonic::Code::Unimplemented,
-            ..
-        }) => return Ok(None),
         Err(failure) => Difference::manual(format!("{name} cannot use its backup store: {failure}")),
     };
     Ok(Some(difference.in_region(name)))

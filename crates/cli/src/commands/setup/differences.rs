@@ -118,7 +118,9 @@ pub(in crate::commands) fn for_status(
             return unreadable.collect();
         }
     };
-    observed.nodes.retain(|node| node.cluster == expected.cluster);
+    observed
+        .nodes
+        .retain(|node| node.cluster == expected.cluster && !kms_diagnosis::is_too_old(node));
 
     // An outdated copy says nothing about the installation.
     let mut differences = compare(&expected, &observed);

@@ -18,6 +18,7 @@ use super::{file_error, guards, seals, usage};
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::floor::require_release;
 
 /// The time limit of one status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -186,7 +187,10 @@ pub(super) async fn query_nodes(
     let mut unreachable = Vec::new();
     for (node, (_, result)) in nodes.iter().zip(results) {
         match result {
-            Ok(status) => statuses.push((node.clone(), status)),
+            Ok(status) => {
+                require_release(&status)?;
+                statuses.push((node.clone(), status));
+            }
             Err(failure) if failure.exit_code() != ExitCode::Unavailable => return Err(failure),
             Err(Failure::Unreachable { attempts, .. }) => {
                 unreachable.push(format!("{node} is unreachable at {}", attempts.concat().trim()));

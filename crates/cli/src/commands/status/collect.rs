@@ -1,16 +1,11 @@
 //! Queries the nodes of all contexts concurrently.
 //!
-//! Current nodes need one call, RegionStatus. It is served from the node's memory and leaves no audit record,
+//! Each node gets one call, RegionStatus. It is served from the node's memory and leaves no audit record,
 //! so it works without quorum and on a full disk.
 
 use std::time::Duration;
 
-use kms_diagnosis::{
-    ContextObservation, LegacyResponses, NodeError, NodeObservation, Observations, OwnCertificate,
-};
-use kms_proto::admin::v1::{
-    DescribeReplicationRequest, GetCouncilRequest, GetLossesRequest, ListRegionPairsRequest,
-};
+use kms_diagnosis::{ContextObservation, NodeError, NodeObservation, Observations, OwnCertificate};
 use kms_setup::certificates::Certificate;
 use tokio::task::{JoinSet, LocalSet};
 
@@ -92,6 +87,7 @@ pub(in crate::commands) fn observations(
         differences: differences::for_status(session.config_path(), &contexts),
         contexts,
         http_endpoints: Vec::new(),
+        own_version: kms_version::VERSION.to_owned(),
         now_s: jiff::Timestamp::now().as_second(),
         config_path: session.config_argument().map(|path| path.display().to_string()),
         preferred_context: session.context_name().ok().map(str::to_owned),
@@ -127,19 +123,9 @@ async fn observe_context(
         let result = query_node(&connection)
             .await
             .map_err(|failure| node_error(&endpoint, &failure));
-        (NodeObservation { endpoint, result }, connection)
+        NodeObservation { endpoint, result }
     });
-    let (nodes, connections): (Vec<_>, Vec<_>) = in_parallel(queries).await.into_iter().unzip();
-
-    // Only the leader sends a heartbeat every second, so its view of the peers is the freshest.
-    let responding = nodes.iter().zip(&connections).filter_map(|(node, connection)| {
-        let status = node.result.as_ref().ok()?;
-        let is_leader = status.leader_id == Some(status.node_id);
-        Some(((status.not_serving_reason.is_none(), is_leader), connection))
-    });
-    let best = responding
-        .max_by_key(|(rank, _)| *rank)
-        .map(|(_, connection)| connection);
+    let nodes = in_parallel(queries).await;
 
     for node in &nodes {
         if let Err(NodeError::Denied(reason)) = &node.result
@@ -149,12 +135,6 @@ async fn observe_context(
         }
     }
     observation.nodes = nodes;
-
-    if let Some(connection) = best
-        && observation.needs_legacy_responses()
-    {
-        observation.legacy = Box::pin(query_legacy(connection)).await;
-    }
     observation
 }
 
@@ -168,24 +148,4 @@ fn node_error(endpoint: &str, failure: &Failure) -> NodeError {
         ExitCode::Denied => NodeError::Denied(reason),
         _ => NodeError::Unreachable(reason),
     }
-}
-
-/// Makes the calls from which the diagnosis derives the health of an older region.
-async fn query_legacy(connection: &Connection) -> Option<LegacyResponses> {
-    let first_page = DescribeReplicationRequest {
-        limit: Some(1),
-        ..DescribeReplicationRequest::default()
-    };
-    let (pairs, council, losses, replication) = tokio::join!(
-        connection.call(ListRegionPairsRequest {}),
-        connection.call(GetCouncilRequest {}),
-        connection.call(GetLossesRequest {}),
-        connection.call(first_page),
-    );
-    Some(LegacyResponses {
-        pairs: pairs.ok()?.pairs,
-        council: council.ok()?.council?,
-        losses: losses.ok(),
-        replication: replication.ok(),
-    })
 }

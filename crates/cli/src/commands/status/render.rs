@@ -275,7 +275,9 @@ mod tests {
                 voter: true,
                 ..Member::default()
             }],
-            software_version: "0.4.0".to_owned(),
+            feature_level: 99,
+            newest_feature_level: 99,
+            software_version: "2.0.0".to_owned(),
             software_commit: "0123456789ab".to_owned(),
             clock_offset_ms: Some(3),
             not_serving_reason: not_serving_reason.map(str::to_owned),
@@ -305,7 +307,7 @@ mod tests {
     fn healthy_region_fits_one_line_of_80_columns() {
         let expected = "\
 REGION         UP  QUORUM DISK AUDIT FENCED SPLIT LAG BACKUP CERT CLOCK VERSION
-ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    0.4.0
+ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    2.0.0
   commit 0123456789ab: ap-southeast-1
   approvals: ap-southeast-1 off
 

@@ -166,7 +166,7 @@ function keysTable({ label, search, order, nothing, signal, onFetch }) {
     const { value: listed, error } = await settle(
       kms("ListKeys", { Limit: PAGE_ROWS, Marker, Search }, { signal }),
     );
-    const isLimited = listed?.Total === undefined || listed.AliasesHidden;
+    const isLimited = !listed || listed.AliasesHidden;
     const exact = isLimited && !Marker && (await exactMatch(search, signal));
     if (exact) {
       fill(notes, "Only the key with exactly this alias or ID is shown.");
@@ -179,10 +179,9 @@ function keysTable({ label, search, order, nothing, signal, onFetch }) {
       throw new ApiError("KeyListUnavailable", `Only ${config.region} can list its keys. ${advice}`);
     }
     if (!listed) throw error;
+    // A node that ignores the search would list the wrong keys.
     if (listed.Total === undefined) {
-      throw new Error(
-        "The node that responded runs an earlier release, which cannot search keys. Try again.",
-      );
+      throw new Error("This region is too old for this console. Ask an operator to upgrade it.");
     }
     fill(notes, listed.AliasesHidden && "Aliases are not shown, because you do not have kms:ListAliases.");
     const rows = await Promise.all(listed.Keys.map((entry) => rowOf(entry, signal)));

@@ -11,9 +11,6 @@ import { kmsctl, read } from "../api.js";
 import { change } from "../change.js";
 import { isServing } from "../parts/regions.js";
 
-/** Nodes that support this feature level report which keys they took over. */
-const PREVIEW_LEVEL = 11;
-
 /** @type {Column<KeyReplication>[]} */
 const KEY_COLUMNS = [
   { label: "Key", cell: (key) => h("span", { class: "mono break" }, key.KeyId) },
@@ -57,12 +54,9 @@ function holderView(holder, target) {
   };
   const preview = load(async () => {
     const { Keys, Count, Truncated } = await read(holder, "PreviewFailback", { Region: target });
-    const canPreview = holder.Layout.Nodes.every((node) => node.NewestFeatureLevel >= PREVIEW_LEVEL);
-    if (Count === 0 && !Truncated && canPreview)
+    if (Count === 0 && !Truncated)
       return h("div", { class: "row" }, heading(), badge("No keys left to move", "ok"));
-    const summary = canPreview
-      ? `Dry run: ${Truncated ? "at least " : ""}${count(Count, "key")} would move to ${target}`
-      : "This region runs an older version, which has no dry run";
+    const summary = `Dry run: ${Truncated ? "at least " : ""}${count(Count, "key")} would move to ${target}`;
     return [
       h(
         "div",
@@ -89,12 +83,9 @@ function holderView(holder, target) {
  * @param {string} holder
  * @param {string} target
  */
-function outcomeView({ Moved, Moving, Unfinished, Refused }, holder, target) {
+function outcomeView({ Moved, Unfinished, Refused }, holder, target) {
   const isComplete = Unfinished === 0 && Refused.length === 0;
-  const title =
-    Moved === undefined
-      ? `${count(Moving, "key")} moving to ${target}`
-      : `${count(Moved, "key")} moved to ${target}`;
+  const title = `${count(Moved, "key")} moved to ${target}`;
   return [
     notice(
       isComplete ? "ok" : "warning",

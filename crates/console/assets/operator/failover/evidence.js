@@ -117,6 +117,11 @@ function situation(status) {
       linkButton("See the result", href(["failover", "result"]), { small: true }),
     );
   }
+  const outdated = status.Regions.filter((region) => region.Layout.BelowFloor);
+  if (outdated.length > 0) {
+    const text = "A region that is too old needs no failover. The overview has the upgrade step.";
+    return notice("warning", `${names(outdated)} must be upgraded`, h("p", {}, text));
+  }
   const witnesses = status.Regions.filter((region) => region.Witness && isDown(region));
   if (witnesses.length > 0) {
     const text = `No call fails while ${names(witnesses)} is down. Start its nodes, or replace it.`;
@@ -149,7 +154,7 @@ function evidenceTable({ Regions }) {
     NodesQueried > 0 ? `${NodesReachable} of ${count(NodesQueried, "node")}` : "Not checked";
   const fromPeers = (/** @type {Region} */ region) => {
     const views = linksTo(region).map(({ from, link }) => {
-      if (link.State === "up") return badge(`${from.Region}: now`, "ok");
+      if (["up", "below_floor"].includes(link.State)) return badge(`${from.Region}: now`, "ok");
       if (link.LastHeardMs === undefined) return badge(`${from.Region}: unknown`, "neutral");
       return badge(
         `${from.Region}: ${shortDuration(link.LastHeardMs / 1000)} ago`,

@@ -64,15 +64,6 @@ export class MergedSearch {
     }
   }
 
-  /**
-   * Applies the criteria that older nodes ignore.
-   * @param {AuditRecord} record
-   */
-  #matches({ errorCode, requestID }) {
-    const { Failed, ErrorCode = errorCode, RequestId = requestID } = this.#filter;
-    return (!Failed || !!errorCode) && ErrorCode === errorCode && RequestId === requestID;
-  }
-
   /** @param {Source} source */
   async #fetch(source) {
     const name = source.region.Region;
@@ -80,9 +71,7 @@ export class MergedSearch {
       if (source.region.Reachability === "unreachable") throw new Error("no node responds.");
       const found = await read(source.region, "SearchAudit", { Filter: this.#filter, Marker: source.marker });
       for (const node of found.Unsearched) this.gaps.add(`${name}, node ${node.NodeId}: ${node.Problem}`);
-      source.unread = found.Events.map((event) => JSON.parse(event.Record)).filter((record) =>
-        this.#matches(record),
-      );
+      source.unread = found.Events.map((event) => JSON.parse(event.Record));
       source.marker = found.NextMarker;
       source.hasEnded = !found.NextMarker;
       this.hasArchive ||= found.HasArchive;

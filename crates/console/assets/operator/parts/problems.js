@@ -16,7 +16,7 @@ const PAGES = /** @type {const} */ ([
   [/^(failed_over|rolled_back_changes|settings_disputed|split_brain)$/, "Open guided failback", ["failback"]],
   [/^(replication_lag|peer_link_down|no_council)$/, "See replication", ["replication"]],
   [/^(backup_|seal|no_recovery_seal|certificate_|rotation_)/, "See backups and seals", ["backups"]],
-  [/^(node_|no_quorum|log_|disk_|clock_skew|version_skew)/, "See nodes", ["nodes"]],
+  [/^(node_|no_quorum|log_|disk_|clock_skew|version_skew|upgrade_)/, "See nodes", ["nodes"]],
 ]);
 
 /**

@@ -24,7 +24,7 @@ export function stateBadge({ label, tone }) {
 }
 
 /**
- * A version with its commit, which older releases do not report.
+ * A version with its commit, if the node reports one.
  * @param {string} version
  * @param {string | null} commit
  */
@@ -46,6 +46,7 @@ export function verdictOf({ Problems, Pending }) {
  */
 export function regionState(region) {
   if (region.SplitBrain) return state("Split brain", "danger");
+  if (region.Layout.BelowFloor) return state("Upgrade required", "danger");
   if (region.Fenced) return state("Fenced", "danger");
   if (region.Layout.FailedOver)
     return state("Failed over", region.Severity === "failing" ? "danger" : "warning");
@@ -143,6 +144,7 @@ export function nodesOf(region) {
  */
 function nodeState(node, region) {
   if (node.Role === "sealed") return state("Sealed", "danger");
+  if (region.Layout.UncheckedNodeIds.includes(node.NodeId)) return state("Not checked", "neutral");
   return node.NotServingReason ? state("Not serving", "warning") : healthyState(region);
 }
 
@@ -160,6 +162,7 @@ export function linkOf(from, to) {
  */
 export function linkState(link, ends) {
   if (link.SplitBrain) return state("Split brain", "danger");
+  if (link.State === "below_floor") return state("Upgrade required", "danger");
   if (link.State === "silent") return state("No contact", link.Lost ? "warning" : "danger");
   if (link.State === "faulty") return state("Failing", "warning");
   if (link.State === "unknown" || link.LagMs === undefined) return state("Unknown", "neutral");

@@ -3,7 +3,6 @@
 use kms_proto::admin::v1::{PeerHealth, RegionStatusResponse};
 use serde_json::json;
 use tokio::task::LocalSet;
-use tonic::Code;
 
 use crate::commands::region::status::query_node;
 use crate::commands::status::collect::in_parallel;
@@ -32,13 +31,7 @@ pub(super) async fn add(session: &Session, who: &str, reason: &str) -> Result<()
 
 pub(super) async fn remove(session: &Session, who: &str) -> Result<(), Failure> {
     let identity = who.to_owned();
-    let remove = async move |region| match super::remove(&region, &identity, true).await {
-        // Below feature level 13, a region rejects the removal of a block that it does not have.
-        Err(Failure::Service {
-            code: Code::NotFound, ..
-        }) => Ok(()),
-        outcome => outcome,
-    };
+    let remove = async move |region| super::remove(&region, &identity, true).await;
     let outcomes = in_all_regions(session, remove).await?;
     report(session, outcomes, &format!("{who} is no longer blocked"), &[])
 }

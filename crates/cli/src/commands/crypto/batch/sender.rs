@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tonic::Code;
 
 use super::entry::{Entry, Item, Outcome};
 use super::operation::Operation;
@@ -80,7 +79,6 @@ impl Sender {
                     back_off(&mut pause).await;
                     continue;
                 }
-                Err(failure) if is_unsupported(&failure) => return Err(Failure::NoBatches),
                 Err(failure) => return Err(failure),
             };
 
@@ -129,7 +127,7 @@ impl Sender {
         }
     }
 
-    /// Calls the nodes in turn, until one is available and has the batch operations.
+    /// Calls the nodes in turn, until one is available.
     async fn call_any_node(&self, items: &[&Item]) -> Result<Vec<Outcome>, Failure> {
         if self.returned_at.get().elapsed() >= RETURN_EVERY {
             self.leave_stand_in();
@@ -143,17 +141,16 @@ impl Sender {
                     self.last_node.set(Some(index));
                     return Ok(outcomes);
                 }
-                Err(failure) if failure.exit_code() == ExitCode::Unavailable || is_unsupported(&failure) => {
-                    failures.push(failure);
-                }
+                Err(failure) if failure.exit_code() == ExitCode::Unavailable => failures.push(failure),
                 // The region's own nodes may return before the retries end.
                 Err(failure) if self.nodes[index].is_stand_in() => failures.push(failure),
                 Err(failure) => return Err(failure),
             }
         }
-        // During an upgrade, the only node that has the operations may be restarting.
-        let rank = |failure: &Failure| (self.is_transient(failure), is_unsupported(failure));
-        let failure = failures.into_iter().max_by_key(rank);
+
+        let failure = failures
+            .into_iter()
+            .max_by_key(|failure| self.is_transient(failure));
         Err(failure.unwrap_or_else(|| Failure::Usage("the context has no endpoints".to_owned())))
     }
 
@@ -182,9 +179,4 @@ async fn back_off(pause: &mut Duration) {
 
 fn is_transient_exception(name: &str) -> bool {
     name == "ThrottlingException" || ExitCode::from_exception(name) == Some(ExitCode::Unavailable)
-}
-
-/// Whether the node runs a release without the batch operations. Such a node names no exception.
-fn is_unsupported(failure: &Failure) -> bool {
-    matches!(failure, Failure::Service { code: Code::Unimplemented, exception, .. } if exception == "Unimplemented")
 }

@@ -1,10 +1,12 @@
 //! Decides from the nodes' statuses whether a restart is needed and safe. A check fails with
 //! [`Failure::NodeNotReady`] if waiting may help, and otherwise with [`Failure::RestartRefused`].
 
+use kms_diagnosis::is_too_old;
 use kms_proto::admin::v1::{NodeConfiguration, NodeHealth, RegionStatusResponse, SealStatus};
 use kms_text::stamp::awaiting_restart;
 
 use crate::failure::Failure;
+use crate::floor::require_release;
 
 /// Parses the output of `kmsd --version`, and returns it without the program's name.
 pub(super) fn parse_build(text: &str) -> Result<String, String> {
@@ -39,8 +41,7 @@ pub(super) fn is_outdated(node: &RegionStatusResponse, installed: &str) -> Resul
         }
         None if is_sealed(node) => Ok(false),
         None => Err(Failure::RestartRefused(format!(
-            "node {} does not report whether its settings have changed. Upgrade it to 0.6.0 or later, or omit \
-             --if-outdated",
+            "node {} does not report whether its settings have changed. Omit --if-outdated",
             node.node_id
         ))),
     }
@@ -107,6 +108,9 @@ pub(in crate::commands) fn obstacle(region: &str, health: &NodeHealth) -> Option
 
 /// Returns why a node's region cannot rely on it. A node that has confirmed a read has also caught up.
 pub(super) fn fault(node: &RegionStatusResponse) -> Option<&str> {
+    if is_too_old(node) {
+        return Some("its release is too old");
+    }
     if let Some(reason) = &node.not_serving_reason {
         return Some(reason);
     }
@@ -186,6 +190,10 @@ pub(super) fn check_manual_seals(
     allow_sealed: bool,
     failures: &str,
 ) -> Result<(), Failure> {
+    if node.seals.is_none() {
+        require_release(node)?;
+    }
+
     let id = node.node_id;
     let can_be_unsealed = current_seals(node).any(|seal| !seal.automatic && seal.tested);
     if can_be_unsealed && allow_sealed {
@@ -197,8 +205,6 @@ pub(super) fn check_manual_seals(
             "node {id} would stay sealed until you unseal it. To accept that, pass --allow-sealed \
              (concord_allow_sealed in the Ansible playbook)"
         )
-    } else if node.seals.is_none() {
-        format!("node {id} is too old to report its seals. Check its root key file, and restart it by hand")
     } else {
         format!(
             "do not restart node {id}: no seal is known to open, so its memory may hold the last copy of the \
@@ -227,6 +233,7 @@ mod tests {
             node_id,
             software_version: "1.0.0".to_owned(),
             software_commit: "abc".to_owned(),
+            newest_feature_level: kms_proto::floor::OLDEST_SERVED_LEVEL,
             members: (1..=voters).map(member).collect(),
             health: Some(NodeHealth {
                 has_quorum: true,
@@ -256,7 +263,8 @@ mod tests {
 
     #[test]
     fn only_working_voters_count_for_the_majority() {
-        let faults: [fn(&mut RegionStatusResponse); 5] = [
+        let faults: [fn(&mut RegionStatusResponse); 6] = [
+            |node| node.newest_feature_level -= 1,
             |node| node.node_id = 9,
             |node| node.store_id = "emptied".to_owned(),
             |node| node.not_serving_reason = Some("starting".to_owned()),
@@ -305,9 +313,9 @@ mod tests {
         assert!(is_outdated(&with_changed("log"), BUILD).unwrap());
         assert!(!is_outdated(&with_changed("seal"), BUILD).unwrap());
 
-        let older = region(1).remove(0);
-        assert!(is_outdated(&older, "1.0.0 (commit def)").unwrap());
-        assert!(is_outdated(&older, BUILD).is_err());
+        let piped = region(1).remove(0);
+        assert!(is_outdated(&piped, "1.0.0 (commit def)").unwrap());
+        assert!(is_outdated(&piped, BUILD).is_err());
 
         assert_eq!(parse_build(&format!("kmsd {BUILD}\n")).unwrap(), BUILD);
         assert!(parse_build("1.0.0").is_err());

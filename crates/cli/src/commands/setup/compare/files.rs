@@ -110,7 +110,7 @@ fn outdated_files(region: &ExpectedRegion, node: &ExpectedNode, files: &NodeConf
     outdated
 }
 
-/// Checks the settings that show without digests, for pods and for the nodes of earlier releases.
+/// Checks the settings that show without digests, for pods and for nodes that read them from a pipe.
 fn missing_section(region: &ExpectedRegion, subject: &str, health: &NodeHealth) -> Option<Difference> {
     let has_partners = region
         .partners

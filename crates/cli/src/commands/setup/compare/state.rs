@@ -129,7 +129,7 @@ fn protection(region: &Region<'_>, health: &NodeHealth) -> Vec<Difference> {
 }
 
 fn balancer(region: &Region<'_>) -> Option<Difference> {
-    // Earlier releases report neither their configuration nor the balancer's checks.
+    // A node that reads its configuration from a pipe was not installed from the generated files.
     let is_known = region.node_health().any(|health| health.configuration.is_some());
     let age_ms = region
         .node_health()

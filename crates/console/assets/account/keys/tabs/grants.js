@@ -91,8 +91,7 @@ export function grantsTab(key) {
         title: "Grants",
         description: [
           "A grant allows one principal some operations, without a change to the key policy.",
-          key.metadata?.PartnerCopies &&
-            " This key's grants are copied to its partners, once both regions have feature level 14.",
+          key.metadata?.PartnerCopies && " This key's grants are copied to its partners.",
         ],
         actions: !key.readOnly && create,
         flush: true,
