@@ -6,7 +6,6 @@ use crate::call::AdminCall;
 use crate::convert::time;
 use crate::recovery::break_glass::BreakGlass;
 use kms_domain::council::dismissed_incarnation_message;
-use kms_domain::feature_level::COUNCIL_LEVEL;
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
@@ -142,7 +141,7 @@ impl AdminCall {
         glass: &BreakGlass,
     ) -> Result<(), CouncilError> {
         let mut regions = current_members(state)?.iter().map(|member| &member.region);
-        let reachable = regions.find(|region| state.is_lost(region) && self.is_reachable(region));
+        let reachable = regions.find(|region| state.is_lost(region) && self.is_running(region));
         if let (Some(reachable), BreakGlass::Approved(_)) = (reachable, glass) {
             return refuse(format!(
                 "{reachable} would also be dismissed, but it is reachable: resolve the split brain first \
@@ -179,13 +178,6 @@ impl AdminCall {
         members: impl Fn(&State) -> Result<Option<Vec<CouncilMember>>, CouncilError>,
     ) -> Result<(), OperationError> {
         let build_motion = |state: &State| {
-            let level = state.region().map_or(0, |region| region.feature_level);
-            if level < COUNCIL_LEVEL {
-                return refuse(format!(
-                    "the council needs feature level {COUNCIL_LEVEL}, but the region is at level {level}: \
-                     run `kmsctl region raise-feature-level`"
-                ));
-            }
             let members = members(state)?;
             Ok(members.map(|mut members| {
                 members.sort_by(|a, b| a.region.cmp(&b.region));

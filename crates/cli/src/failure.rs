@@ -4,7 +4,7 @@
 use std::io;
 
 use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, REQUEST_CODE_KEY};
-use kms_proto::protocol_text::{CAUSE_KEY, is_unconfirmed_change};
+use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 use serde_json::{Value, json};
 use thiserror::Error;
 use tonic::{Code, Status};
@@ -141,9 +141,9 @@ pub(crate) enum Failure {
         /// The first input line without a result.
         next_line: u64,
     },
-    /// No node that responded has the batch operations.
-    #[error("the nodes of this region run a release of kmsd that has no batch operations")]
-    NoBatches,
+    /// A node or a region is too old for this release. The message includes what to do next.
+    #[error("{0}")]
+    UpgradeRequired(String),
     /// The process received SIGINT or SIGTERM.
     #[error("interrupted")]
     Interrupted,
@@ -207,7 +207,7 @@ impl Failure {
                 ExitCode::Conflict
             }
             Self::Damaged(_) => ExitCode::BadCiphertext,
-            Self::PolicyProblems(_) | Self::NoBatches => ExitCode::Refused,
+            Self::PolicyProblems(_) | Self::UpgradeRequired(_) => ExitCode::Refused,
             Self::LinesFailed(_) => ExitCode::LinesFailed,
             Self::BatchStopped { cause, .. } | Self::Unserved { cause, .. } => cause.exit_code(),
             Self::Interrupted => ExitCode::Interrupted,
@@ -224,8 +224,13 @@ impl Failure {
 
     /// Whether the change is committed in the region, but not yet acknowledged by enough other regions.
     pub(crate) fn is_unconfirmed_change(&self) -> bool {
-        matches!(self, Self::Service { exception, cause, message, .. }
-            if exception == "DependencyTimeoutException" && is_unconfirmed_change(cause.as_deref(), message))
+        matches!(self, Self::Service { exception, cause, .. }
+            if exception == "DependencyTimeoutException" && cause.as_deref() == Some(CAUSE_UNCONFIRMED_CHANGE))
+    }
+
+    /// Whether the node has no such method. An operation that exists names an exception when it fails.
+    pub(crate) fn is_unimplemented(&self) -> bool {
+        matches!(self, Self::Service { code: Code::Unimplemented, exception, .. } if exception == "Unimplemented")
     }
 
     /// Whether a stand-in has refused the call without changing anything.
@@ -300,13 +305,11 @@ Self::Service {
                 "to process the remaining lines, repeat the command with `--from-line {next_line}` and another \
                  output file"
             )),
-            Self::NoBatches => {
-                Some("upgrade kmsd, or process one item at a time, as `kmsctl encrypt` does".to_owned())
-            }
             Self::NotConfirmed
             | Self::Interrupted
             | Self::PartlyDone(_)
-| Self::RestartRefused(_)
+            | Self::RestartRefused(_)
+            | Self::UpgradeRequired(_)
             | Self::Local { .. }
             | Self::Damaged(_)
             | Self::ArchiveIncomplete(_)
@@ -516,14 +519,14 @@ mod tests {
     }
 
     #[test]
-    fn unconfirmed_change_is_detected_by_cause_or_released_text() {
+    fn unconfirmed_change_is_detected_by_cause_and_not_by_text() {
         const TIMEOUT: &str = "DependencyTimeoutException";
-        const RELEASED: &str =
+        const WORDING: &str =
             "made in us-east-1, not confirmed by eu-west-1: it may be undone if us-east-1 is lost";
         for (exception, cause, message, expected) in [
             (TIMEOUT, Some("UNCONFIRMED_CHANGE"), "any wording", true),
-            (TIMEOUT, Some("ANOTHER_CAUSE"), RELEASED, false),
-            (TIMEOUT, None, RELEASED, true),
+            (TIMEOUT, Some("ANOTHER_CAUSE"), WORDING, false),
+            (TIMEOUT, None, WORDING, false),
             (TIMEOUT, None, "eu-west-1 cannot be reached", false),
             (
                 "NotFoundException",

@@ -2,7 +2,6 @@
 
 use crate::call::AdminCall;
 use crate::council::{VOTING_TIMEOUT, council_error, region_name};
-use kms_domain::feature_level::RETIREMENT_LEVEL;
 use kms_domain::vocabulary::{KeyArn, RegionName};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::{OperationError, invalid};
@@ -87,7 +86,7 @@ impl AdminCall {
         let keys = outlook.key_count();
         let accounts = state.accounts_managed_by(region);
 
-        let is_running = *region == self.config.region || self.is_reachable(region);
+        let is_running = *region == self.config.region || self.is_running(region);
         if keys + accounts == 0 && (is_running || outlook.silent.is_empty()) {
             return Ok(());
         }
@@ -131,23 +130,9 @@ impl AdminCall {
         }
         if state.is_lost(region) {
             // A region that responds can return before the vote has finished.
-            let may_return = state.has_level(RETIREMENT_LEVEL) && self.is_reachable(region);
-            return Ok(may_return || state.is_retiring(region));
+            return Ok(self.is_running(region) || state.is_retiring(region));
         }
-
-        let mut taken = state.keys_taken_from(region);
-        if state.has_level(RETIREMENT_LEVEL) {
-            return Ok(taken.next().is_some());
-        }
-
-        // Operators can remove the replicas of other keys.
-        if taken.any(|key| key.owner().is_some()) {
-            return Err(invalid(format!(
-                "{region} has returned, so it would keep its protected keys and could not be unpaired: run \
-                 `kmsctl region raise-feature-level`, or stop its nodes and fail over again"
-            )));
-        }
-        Ok(false)
+        Ok(state.keys_taken_from(region).next().is_some())
     }
 
     /// Retires a site that may be running, and fails unless its dismissal then loses nothing.
@@ -187,7 +172,7 @@ impl AdminCall {
                          --accept-loss"
                     )));
                 }
-                Err(_) if !self.is_reachable(region) => return Ok(()),
+                Err(_) if !self.is_running(region) => return Ok(()),
                 Err(error) => {
                     return Err(KmsError::DependencyTimeout(format!(
                         "cannot tell whether {region} has delivered its changes ({error}): try again, or stop its \

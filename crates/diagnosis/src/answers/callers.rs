@@ -1,21 +1,17 @@
 //! Whether applications continue without a node or a region. They need both a server and a way to reach it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kms_proto::admin::v1::OutageForecast;
+use kms_proto::balancer::is_check_recent;
+use kms_proto::outage::{KMIP_DOUBT, Mismatch};
 use kms_text::{count, plural};
 
 use super::{Outcome, StandIn, Verdict, unknown};
 use crate::HttpEndpoint;
 use crate::text::list;
 use crate::topology::{Region, Topology};
-
-/// A balancer's check is evidence for this long. Nodes report a silent balancer after the same time.
-const CHECK_VALID_MS: u64 = 30_000;
-
-/// The doubt of a region with KMIP objects. Balancers never send KMIP to a stand-in, and the readiness report
-/// does not cover it.
-const KMIP_DOUBT: &str = "KMIP objects";
 
 pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     if topology.is_witness(region) {
@@ -119,7 +115,7 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
         );
     }
     let Some(mut doubts) = doubts(region, &partners) else {
-        return unknown("a region runs a release before 0.6.0");
+        return unknown("a region has reported no forecast");
     };
 
     let has_kmip = doubts.remove(KMIP_DOUBT);
@@ -212,7 +208,7 @@ fn stopping_keys(by_reason: &BTreeMap<String, u64>) -> Option<String> {
     ))
 }
 
-/// The reasons why the partners may decide some calls differently. `None` if a region is too old to report them.
+/// The reasons why the partners may decide some calls differently. `None` if a region has reported no forecast.
 fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeSet<&'r str>> {
     let own = forecast_of(region)?;
     let mut doubts: BTreeSet<&str> = own.doubts.iter().map(String::as_str).collect();
@@ -220,12 +216,12 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
     for partner in partners {
         if own.copies_checksums.get(&partner.name) != forecast_of(partner)?.copies_checksums.get(&region.name)
         {
-            doubts.insert("copies differ");
+            doubts.insert(Mismatch::Copies.as_str());
         }
 
         for (_, health) in partner.node_health() {
             if health.stand_in_partners.get(&region.name) != Some(&true) {
-                doubts.insert("incomplete stand-in");
+                doubts.insert(Mismatch::IncompleteStandIn.as_str());
             }
             if own.accepts_guests
                 && health
@@ -233,10 +229,10 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
                     .as_ref()
                     .is_some_and(|theirs| !theirs.accepts_guests)
             {
-                doubts.insert("no guest sessions");
+                doubts.insert(Mismatch::GuestSessions.as_str());
             }
             if health.disputed_resources.is_some_and(|resources| resources > 0) {
-                doubts.insert("disputed settings");
+                doubts.insert(Mismatch::DisputedSettings.as_str());
             }
         }
 
@@ -244,7 +240,7 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
             .peer(&partner.name)
             .is_some_and(|peer| peer.problem.is_some())
         {
-            doubts.insert("interrupted replication");
+            doubts.insert(Mismatch::InterruptedReplication.as_str());
         }
     }
     Some(doubts)
@@ -272,7 +268,9 @@ fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Ve
 }
 
 fn is_checked(region: &Region<'_>) -> bool {
-    balancer_check_age_ms(region).is_some_and(|age_ms| age_ms < CHECK_VALID_MS)
+    balancer_check_age_ms(region)
+        .map(Duration::from_millis)
+        .is_some_and(is_check_recent)
 }
 
 /// Why the callers of `region` may not be moved to its other nodes, or to `partners`.
@@ -282,9 +280,7 @@ fn missing_route(
     partners: &[&Region<'_>],
 ) -> Option<&'static str> {
     let endpoints = http_endpoints(topology, region);
-    let reason = if forecast_of(region).is_none() {
-        "its release does not report balancers"
-    } else if partners.is_empty() && !is_checked(region) {
+    let reason = if partners.is_empty() && !is_checked(region) {
         "no balancer checks it"
     } else if !is_checked(region) || !partners.iter().all(|partner| is_checked(partner)) {
         plural(

@@ -111,7 +111,7 @@ fn differences_between_the_sites_qualify_the_answer() {
     expect(&world, LoseRegion, Partial, "2 keys stop (missing alias)");
 
     world.health(EU, |health| health.outage_forecast = None);
-    expect(&world, LoseRegion, Unknown, "a release before");
+    expect(&world, LoseRegion, Unknown, "has reported no forecast");
 }
 
 #[test]
@@ -122,6 +122,23 @@ fn guest_sessions_count_only_if_the_stand_in_accepts_them() {
 
     world.health(EU, |health| forecast(health).accepts_guests = true);
     expect(&world, LoseRegion, Safe, "applications continue");
+}
+
+#[test]
+fn state_of_the_stand_in_and_its_link_raises_doubts() {
+    let mut world = protected();
+    world.health(EU, |health| health.disputed_resources = Some(1));
+    expect(&world, LoseRegion, Unknown, "(disputed settings)");
+
+    let mut world = protected();
+    world.health(EU, |health| {
+        health.stand_in_partners = [(US.to_owned(), false)].into()
+    });
+    expect(&world, LoseRegion, Unknown, "(incomplete stand-in)");
+
+    let mut world = protected();
+    world.silence(US, EU, 20_000);
+    expect(&world, LoseRegion, Unknown, "(interrupted replication)");
 }
 
 #[test]

@@ -142,11 +142,10 @@ impl Monitor {
 }
 
 fn layout_json(region: &RegionLayout<'_>) -> Value {
-    let best = region.best_node.map(message::of).unwrap_or_default();
     let nodes = region
         .nodes
         .iter()
-        .map(|node| with_summary(&message::of(*node), &best));
+        .map(|node| with_summary(node, region.best_node));
     let failures = region.failures.iter();
     let failures = failures.map(|(endpoint, reason)| json!({ "Endpoint": endpoint, "Reason": reason }));
     let links = region.links.iter().map(|(peer, state)| {
@@ -157,9 +156,11 @@ fn layout_json(region: &RegionLayout<'_>) -> Value {
     json!({
         "Context": region.context,
         "Up": region.is_up,
+        "BelowFloor": region.is_below_floor,
         "FailedOver": region.is_failed_over,
         "BestNodeId": region.best_node.map(|node| node.node_id),
         "Nodes": nodes.collect::<Vec<_>>(),
+        "UncheckedNodeIds": region.unchecked_node_ids,
         "Failures": failures.collect::<Vec<_>>(),
         "Links": links.collect::<Vec<_>>(),
     })
