@@ -53,7 +53,7 @@ pub(crate) fn is_long() -> bool {
     text("CONCORD_LONG").is_some_and(|text| text == "yes")
 }
 
-/// The feature level at which the simulation runs, and to which older regions upgrade.
+/// The feature level at which the simulation runs, and to which regions upgrade from the floor.
 pub(crate) fn newest_level() -> u32 {
     number("CONCORD_SIM_LEVEL").unwrap_or(FEATURE_LEVEL)
 }

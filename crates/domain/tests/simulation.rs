@@ -5,8 +5,8 @@
 //! any two steps, long partitions, clock jumps, restores and compromised regions.
 //!
 //! Regions run at the newest feature level, except in the seeds that [`harness::levels`] selects for an
-//! upgrade. [`crate::settings`] lists the environment variables, and docs/internals/testing.md gives an
-//! overview.
+//! upgrade from the floor. [`crate::settings`] lists the environment variables, and docs/internals/testing.md
+//! gives an overview.
 
 mod every_order;
 mod fault_detection;

@@ -15,7 +15,6 @@ pub(crate) mod network;
 pub(crate) mod prng;
 pub(crate) mod protection;
 pub(crate) mod region;
-pub(crate) mod released_faults;
 pub(crate) mod restoring;
 pub(crate) mod workload;
 pub(crate) mod world;

@@ -1,6 +1,6 @@
 //! Runs that were stopped in the middle of a failover, a handover or a restore, under the rules of each release.
 //!
-//! The simulation no longer runs below the floor, but an installation can arrive from there with work unfinished.
+//! The simulation does not run below the floor, but an installation can arrive from there with work unfinished.
 //! `unfinished/runs/level-NN.lz4` holds the rows of all regions of such runs at level NN. In `mixed-NN.lz4` the
 //! regions have different levels, up to NN. Today's rules must finish that work.
 //!
@@ -17,25 +17,23 @@ use super::harness::region::SimRegion;
 use super::harness::world::World;
 use crate::settings::newest_level;
 use format::{Series, StoredRun};
-use kms_domain::feature_level::NEWEST_RELEASED_LEVEL;
 use kms_domain::model::key::{Key, KeyName, Material};
 use kms_domain::model::multi_region::Role;
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use std::collections::BTreeSet;
 use work::{Work, unfinished_work};
 
-/// The floor.
-const FLOOR: u32 = NEWEST_RELEASED_LEVEL;
 /// How often each run is finished. The seed selects the order and the moments of the upgrades.
 const SEEDS_PER_RUN: u64 = 4;
 /// The most rounds of messages between the upgrades of two regions.
 const ROUNDS_BETWEEN_UPGRADES_MAX: usize = 3;
 
-/// The stored series: the last level of each release, and mixed levels from each release with a recorder.
+/// The stored series: the last level of each earlier release, and mixed levels. `mixed-14` covers all levels up to 14.
 fn released_series() -> impl Iterator<Item = Series> {
-    let levels = [1].into_iter().chain(10..=NEWEST_RELEASED_LEVEL);
+    let levels = [1].into_iter().chain(10..=OLDEST_SERVED_LEVEL);
     levels
         .map(Series::Level)
-        .chain((14..=NEWEST_RELEASED_LEVEL).map(Series::Mixed))
+        .chain((14..=OLDEST_SERVED_LEVEL).map(Series::Mixed))
 }
 
 #[test]
@@ -60,7 +58,7 @@ fn stored_runs_converge_once_their_regions_reach_the_floor() {
     let mut failures = Vec::new();
     for run in released_series().flat_map(Series::read) {
         for seed in 0..SEEDS_PER_RUN {
-            if std::panic::catch_unwind(|| finish(&run, seed)).is_err() {
+            if std::panic::catch_unwind(|| drop(finish(&run, seed))).is_err() {
                 failures.push(format!("{}, finished with seed {seed}", run.source));
             }
         }
@@ -69,7 +67,19 @@ fn stored_runs_converge_once_their_regions_reach_the_floor() {
     assert!(failures.is_empty(), "these runs failed: {failures:#?}");
 }
 
-fn finish(run: &StoredRun, seed: u64) {
+/// A home region generated a user for an access key, and deleted both. Only the user's deletion reached the successor.
+#[test]
+fn failover_does_not_generate_a_deleted_user_again() {
+    let runs = Series::Mixed(14).read();
+    let run = runs.iter().find(|run| run.source == "regression seed 6699");
+    let id = "AIDARUZOAWLK3Q7L5NZFA".parse().unwrap();
+
+    for region in &finish(run.unwrap(), 0).regions {
+        assert!(region.state.iam_resource(&id).unwrap().deleted);
+    }
+}
+
+fn finish(run: &StoredRun, seed: u64) -> World {
     let mut world = run.resume(seed);
     let stored = world.regions.clone();
     raise_to_floor(&mut world);
@@ -91,11 +101,12 @@ fn finish(run: &StoredRun, seed: u64) {
     world.raise_all(newest_level());
     world.converge();
     world.assert_converged();
+    world
 }
 
 /// Raises the regions one after another. A region below the floor does no work, and exchanges no message.
 fn raise_to_floor(world: &mut World) {
-    let is_below = |here: &usize| world.level(*here) < FLOOR;
+    let is_below = |here: &usize| world.level(*here) < OLDEST_SERVED_LEVEL;
     let (mut waiting, mut serving): (Vec<usize>, Vec<usize>) = (0..world.regions.len()).partition(is_below);
     waiting
         .iter()
@@ -107,7 +118,7 @@ fn raise_to_floor(world: &mut World) {
         }
 
         let here = waiting.swap_remove(world.prng.below(waiting.len()));
-        world.raise_level(here, FLOOR);
+        world.raise_level(here, OLDEST_SERVED_LEVEL);
         world.regions[here].cut_off = false;
         serving.push(here);
     }

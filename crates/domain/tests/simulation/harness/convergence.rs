@@ -4,9 +4,7 @@ use super::network::NetworkQuality;
 use super::region::SimRegion;
 use super::world::World;
 use kms_domain::State;
-use kms_domain::feature_level::{IAM_LEVEL, KEPT_REVOCATIONS_LEVEL};
 use kms_domain::model::identity::AccessKeyStatus;
-use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{RecordId, Role, SharedRecord};
 use kms_domain::multi_region::shared_record;
@@ -38,8 +36,6 @@ impl World {
                 return round;
             }
             if round == ROUNDS_MAX / 2 {
-                self.upgrade_where_users_are_refused();
-                self.upgrade_regions_that_refuse_disputes();
                 self.wait_for_discarded_owners();
             }
         }
@@ -48,29 +44,6 @@ impl World {
             self.seed,
             self.describe_pending_work()
         );
-    }
-
-    /// Upgrades each region whose IAM rows a peer refuses. At feature levels 7 and 8, a lost region and its
-    /// successor that both created the same user refuse each other's row indefinitely.
-    fn upgrade_where_users_are_refused(&mut self) {
-        for here in 0..self.regions.len() {
-            let state = self.regions[here].state.clone();
-            let mut due = state.peers().flat_map(|peer| state.outbox_of(&peer.name, None));
-            if due.any(|row| {
-                matches!(row.record, RecordId::Identity(IdentityId::IamResource(_))) && row.refusal.is_some()
-            }) {
-                self.raise_level(here, self.levels.last());
-            }
-        }
-    }
-
-    /// Upgrades each region that refuses a record because its feature level cannot store the record's disputes.
-    fn upgrade_regions_that_refuse_disputes(&mut self) {
-        for here in 0..self.regions.len() {
-            if self.refuses_disputes(here) {
-                self.raise_level(here, KEPT_REVOCATIONS_LEVEL);
-            }
-        }
     }
 
     /// Lets the waiting period pass if all queued records are of protected keys that a restored owner has
@@ -93,16 +66,6 @@ impl World {
         if !queued.is_empty() && queued.iter().all(is_waiting) {
             self.now_ms += 31 * DAY_MS;
         }
-    }
-
-    /// Whether another region has a record with disputes that `here` has refused.
-    pub(crate) fn refuses_disputes(&self, here: usize) -> bool {
-        let name = &self.regions[here].name;
-        self.regions
-            .iter()
-            .flat_map(|sender| sender.state.outbox_of(name, None))
-            .filter_map(|row| row.refusal.as_ref())
-            .any(|refusal| refusal.reason.to_string().contains("disputed settings"))
     }
 
     /// Runs one round: every region applies a pulse, does its leader's background work and sends each due
@@ -241,7 +204,7 @@ impl World {
         let own = state.access_keys().filter(|row| row.home == region.name);
         for row in own.filter(|row| row.status != AccessKeyStatus::Deleted) {
             assert!(
-                row.user.is_some() || !state.has_level(IAM_LEVEL),
+                row.user.is_some(),
                 "seed {}: {} has no user in {}",
                 self.seed,
                 row.id,

@@ -1,7 +1,6 @@
 //! The work of callers and leaders on grants.
 
 use super::world::World;
-use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
 use kms_domain::model::command::{EndGrant, PauseGrants};
 use kms_domain::model::grant::{Grant, GrantPrincipal};
 use kms_domain::model::key::KeyName;
@@ -51,11 +50,6 @@ impl World {
         let Some(key) = self.prng.pick(&keys).copied() else {
             return;
         };
-
-        // Below this level, the server accepts no call about grants at a partner.
-        if !state.has_level(SHARED_GRANTS_LEVEL) && state.is_partner_copy(state.key(&key).unwrap()) {
-            return;
-        }
 
         let ids: Vec<GrantId> = state.grants_on(key).map(|grant| grant.id).collect();
         match (self.prng.below(20), self.prng.pick(&ids).copied()) {

@@ -5,7 +5,6 @@ use super::model_crypto::{Binding, Ciphertext, ModelCrypto, unwrap, wrap};
 use super::region::SimRegion;
 use super::world::World;
 use kms_domain::Command;
-use kms_domain::feature_level::IAM_LEVEL;
 use kms_domain::messages::receive_identity;
 use kms_domain::model::command::{CreateAccessKey, CreateAccount, SetAccessKeyStatus, SetAccountStatus};
 use kms_domain::model::iam::IamResource;
@@ -67,9 +66,6 @@ impl World {
     fn put_iam_resource(&mut self, here: usize) -> Option<Command> {
         let account = self.any_account(here)?;
         let state = &self.regions[here].state;
-        if !state.has_level(IAM_LEVEL) {
-            return None;
-        }
         let kinds = [IamKind::User, IamKind::Group];
         let rows: Vec<Arc<IamResource>> = kinds
             .iter()
@@ -277,7 +273,7 @@ fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
     )
 }
 
-/// Returns an IAM row of `home` without its history, which regions at older levels do not store.
+/// Returns an IAM row of `home` without its history, which a row that arrived below the floor lacks.
 fn iam_row_of(row: Row, home: &SimRegion) -> Option<IamResource> {
     let Row::IamResource(row) = row else {
         return None;

@@ -1,33 +1,30 @@
 //! The feature levels of a run: where its regions start, and how operators raise them.
+//!
+//! The random workload runs only from the floor up. A scenario may start lower, to produce the rows that an
+//! earlier release has left behind.
 
 use super::world::World;
 use crate::settings::newest_level;
 use kms_domain::Command;
-use kms_domain::feature_level::{COUNCIL_LEVEL, FIRST_LEVEL};
 use kms_domain::model::command::RaiseFeatureLevel;
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 
-/// The newest level in the runs of [`Levels::Pinned`].
-pub(crate) const PINNED_LEVEL: u32 = 10;
-
-/// Of every [`SEED_CYCLE`] seeds, this many start at an older level. The cycle is coprime with the numbers by
-/// which seeds select their other parameters.
+/// Of every [`SEED_CYCLE`] seeds, this many start at the floor. The cycle is coprime with the numbers by which
+/// seeds select their other parameters.
 const UPGRADING_SEEDS: u64 = 3;
 const SEED_CYCLE: u64 = 11;
 
-/// The feature levels of a run.
+/// The feature levels of a run. Every region starts at `first`, and is raised separately to `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Levels {
-    /// Every region starts at `first`, and is raised separately, in small steps, up to `last`.
-    Range { first: u32, last: u32 },
-    /// Regions start at level 3, are raised to random levels, and accept proposals of any level. Regression
-    /// seeds need exactly this to reproduce their histories.
-    Pinned,
+pub(crate) struct Levels {
+    pub(crate) first: u32,
+    pub(crate) last: u32,
 }
 
 impl Levels {
     /// All regions stay at one level.
     pub(crate) const fn fixed(level: u32) -> Self {
-        Self::Range {
+        Self {
             first: level,
             last: level,
         }
@@ -38,30 +35,25 @@ impl Levels {
         Self::fixed(newest_level())
     }
 
-    /// The newest level for most seeds. The others start at each older level in turn, and upgrade.
+    /// All regions start at `first`, and end at the newest level.
+    pub(crate) fn upgrading_from(first: u32) -> Self {
+        Self {
+            first,
+            last: newest_level(),
+        }
+    }
+
+    /// The newest level for most seeds. The others start at the floor, and upgrade.
     pub(crate) fn of_seed(seed: u64) -> Self {
-        let last = newest_level();
-        let older_levels = u64::from(last - FIRST_LEVEL);
-        let (cycle, position) = (seed / SEED_CYCLE, seed % SEED_CYCLE);
-        if position >= UPGRADING_SEEDS || older_levels == 0 {
-            return Self::fixed(last);
-        }
-        let first = FIRST_LEVEL + ((cycle * UPGRADING_SEEDS + position) % older_levels) as u32;
-        Self::Range { first, last }
-    }
-
-    pub(crate) const fn first(self) -> u32 {
-        match self {
-            Self::Range { first, .. } => first,
-            Self::Pinned => 3,
+        if seed % SEED_CYCLE < UPGRADING_SEEDS {
+            Self::upgrading_from(OLDEST_SERVED_LEVEL)
+        } else {
+            Self::newest()
         }
     }
 
-    pub(crate) const fn last(self) -> u32 {
-        match self {
-            Self::Range { last, .. } => last,
-            Self::Pinned => PINNED_LEVEL,
-        }
+    pub(crate) const fn has_upgrade(self) -> bool {
+        self.first < self.last
     }
 }
 
@@ -70,31 +62,19 @@ impl World {
         self.regions[here].region().feature_level
     }
 
-    /// The level that an operator of `here` requests next. A pinned run reaches its last level only if
-    /// `may_jump`.
-    pub(crate) fn next_level(&mut self, here: usize, may_jump: bool) -> u32 {
-        let choice = self.prng.below(7) as u32;
-        match self.levels {
-            Levels::Pinned if choice == 6 && may_jump => PINNED_LEVEL,
-            Levels::Pinned => 1 + choice,
-            Levels::Range { last, .. } if choice == 6 => last,
-            Levels::Range { last, .. } => last.min(self.level(here) + 1 + choice / 4),
+    /// The level that an operator requests. It is mostly the first, which changes nothing, so that the regions
+    /// stay at different levels for long.
+    pub(crate) fn requested_level(&mut self) -> u32 {
+        match self.prng.below(7) {
+            0 => self.levels.last,
+            _ => self.levels.first,
         }
     }
 
-    /// Raises a random region, and forms the council once every region supports it.
+    /// Raises a random region to the last level.
     pub(crate) fn upgrade_one_region(&mut self) {
         let here = self.prng.below(self.regions.len());
-        let level = self.next_level(here, true);
-        self.raise_level(here, level);
-        self.form_council_if_supported();
-    }
-
-    pub(crate) fn form_council_if_supported(&mut self) {
-        let is_supported = (0..self.regions.len()).all(|here| self.level(here) >= COUNCIL_LEVEL);
-        if is_supported && self.resolutions.is_empty() {
-            self.form_council();
-        }
+        self.raise_level(here, self.levels.last);
     }
 
     /// Raises every region that is below `level`.
@@ -109,18 +89,14 @@ impl World {
 }
 
 #[test]
-fn seeds_cover_every_level_and_mostly_the_newest() {
-    let first_levels: Vec<u32> = (0..100).map(|seed| Levels::of_seed(seed).first()).collect();
-    for level in FIRST_LEVEL..newest_level() {
-        assert!(first_levels.contains(&level), "no seed starts at level {level}");
-    }
-    assert!(
-        first_levels
-            .iter()
-            .filter(|level| **level == newest_level())
-            .count()
-            >= 70
-    );
+fn seeds_cover_the_floor_and_mostly_the_newest_level() {
+    let starting_at = |level| {
+        let seeds = (0..100).filter(|seed| Levels::of_seed(*seed).first == level);
+        seeds.count()
+    };
+    assert!(starting_at(OLDEST_SERVED_LEVEL) >= 20);
+    assert!(starting_at(newest_level()) >= 70);
+
     let world = World::new(0, 1, super::network::NetworkQuality::RELIABLE);
     assert_eq!(world.level(0), newest_level());
 }

@@ -2,7 +2,6 @@
 //! return.
 
 use super::world::World;
-use kms_domain::feature_level::{LOSS_LEVEL, ROLLED_BACK_CHANGES_LEVEL};
 use kms_domain::model::command::{ExcludeReplicas, SettleAside, SettleLoss, TakeHomes};
 use kms_domain::model::council::{BallotId, CouncilMember, Motion, Resolution, Vote};
 use kms_domain::model::key::KeyName;
@@ -87,8 +86,7 @@ impl World {
             .collect();
         let may_vote = |here: &usize| {
             let region = &self.regions[*here];
-            let is_able = region.state.is_council_member() && region.state.has_level(LOSS_LEVEL);
-            !region.cut_off && is_able && newest(&region.state) == decided
+            !region.cut_off && region.state.is_council_member() && newest(&region.state) == decided
         };
         let voters: Vec<usize> = regions.filter(may_vote).collect();
         let is_majority = |count: usize| count * 2 > self.regions.len();
@@ -124,9 +122,6 @@ impl World {
         let Some(next) = self.resolutions.get(held as usize).cloned() else {
             return;
         };
-        if !next.motion.lost.is_empty() && self.level(here) < LOSS_LEVEL {
-            return;
-        }
         let first = next.votes[0].region == self.regions[here].name;
         let is_available = self
             .regions
@@ -201,7 +196,7 @@ impl World {
         let is_blocking = |key: &KeyName| rotation_blocked_by(state, key).contains(&region);
         let keys = state.keys().map(|key| key.name).filter(is_blocking);
         let keys: Vec<KeyName> = keys.collect();
-        if state.has_level(ROLLED_BACK_CHANGES_LEVEL) && !keys.is_empty() {
+        if !keys.is_empty() {
             self.propose_now(here, Command::ExcludeReplicas(ExcludeReplicas { region, keys }))
                 .unwrap();
         }

@@ -3,7 +3,6 @@
 use super::losses::member;
 use super::network::{Network, NetworkQuality};
 use super::world::{World, hpke_key};
-use kms_domain::feature_level::READMISSION_LEVEL;
 use kms_domain::messages::ship_record;
 use kms_domain::model::command::LiftFence;
 use kms_domain::multi_region::due;
@@ -18,17 +17,13 @@ const ROUNDS_MAX: usize = 100;
 impl World {
     /// Replaces the region's state with the backup, as a new, fenced incarnation.
     pub(crate) fn restore(&mut self, here: usize, backup: &State) {
-        assert!(
-            self.levels.last() >= READMISSION_LEVEL,
-            "this feature level has no restore"
-        );
         let name = &self.regions[here].name;
         let incarnation = NewIncarnation {
             incarnation: Incarnation(self.prng.bytes()),
             signing_public: self.prng.bytes(),
             signing_private_wrapped: [0; 40].into(),
             hpke_key: hpke_key(name, backup.region().unwrap().hpke_key + 1),
-            feature_level: self.levels.last(),
+            feature_level: self.levels.last,
             time: Timestamp(self.now_ms),
         };
         let region = &mut self.regions[here];

@@ -147,7 +147,7 @@ impl World {
         let there = self.prng.below(self.regions.len());
         let command = match self.prng.below(4) {
             0 => Command::RaiseFeatureLevel(RaiseFeatureLevel {
-                level: self.next_level(here, here != there),
+                level: self.requested_level(),
             }),
             1 => {
                 let region = self.regions[here].region();

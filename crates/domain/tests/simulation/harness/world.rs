@@ -8,7 +8,6 @@ use super::model_crypto::{Ciphertext, ModelCrypto, sign};
 use super::network::{Message, Network, NetworkQuality};
 use super::prng::Prng;
 use super::region::{Queued, SimRegion};
-use super::released_faults::triggers_released_fault;
 use crate::replay::save_candidate;
 use crate::settings::{log_directory, trace_lines_max};
 use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record, ship_record};
@@ -159,7 +158,7 @@ impl World {
             hpke_key: hpke_key(&name, 1),
             signing_public,
             signing_private_wrapped: [0; 40].into(),
-            feature_level: self.levels.first(),
+            feature_level: self.levels.first,
             is_witness,
         };
         self.regions.push(SimRegion {
@@ -212,7 +211,7 @@ impl World {
 
     /// Saves every complete log for the replay test, if a directory is set for that.
     fn save_logs(&self) {
-        let Some(directory) = log_directory().filter(|_| self.levels != Levels::Pinned) else {
+        let Some(directory) = log_directory() else {
             return;
         };
         let thread = std::thread::current();
@@ -276,8 +275,7 @@ impl World {
     pub(crate) fn apply(&mut self, here: usize, proposal: &Proposal) -> Applied {
         let needed = feature_level_of(proposal);
         let state = &self.regions[here].state;
-        let lacks_level =
-            state.region().is_some() && !state.has_level(needed) && self.levels != Levels::Pinned;
+        let lacks_level = state.region().is_some_and(|region| region.feature_level < needed);
         let refusal =
             lacks_level.then(|| KmsError::UnsupportedOperation(format!("this needs feature level {needed}")));
         if let Some(refusal) = refusal.or_else(|| state.check_may_hold(&proposal.command).err()) {
@@ -441,9 +439,6 @@ impl World {
         let Some(queued) = self.regions[here].queue.pop_front() else {
             return;
         };
-        if triggers_released_fault(&self.regions[here].state, &queued.proposal.command) {
-            return;
-        }
         let applied = self.apply(here, &queued.proposal);
         let Some(shipment) = queued.awaits_response.filter(|_| known) else {
             return;

@@ -10,11 +10,9 @@ mod peer_reports;
 mod proxy_stores;
 
 use crate::simulation::harness::event_counts::EventCounts;
-use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
-use kms_domain::feature_level::{SHARED_REVOCATIONS_LEVEL, STORE_IDENTITY_LEVEL};
 use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore};
 use kms_domain::model::command::{
     CreateKey, CreateServiceKey, DeleteAlias, EndGrant, NoteKeyUsage, PutKeyPolicy, RecordBackupProgress,
@@ -98,15 +96,13 @@ fn regions_converge_while_material_waits_for_backups() {
             match world.prng.below(20) {
                 choice @ 0..=3 => Some(Command::RequireBackup(RequireBackup { required: choice > 0 })),
                 4 => progress.map(Command::RecordBackupProgress),
-                5 if world.regions[here].state.has_level(STORE_IDENTITY_LEVEL) => {
-                    Some(Command::AdoptBackupStore(AdoptBackupStore {
-                        store: AdoptedStore {
-                            id: world.prng.bytes(),
-                            location: "/mnt/backups".to_owned(),
-                        },
-                        settled_histories: Vec::new(),
-                    }))
-                }
+                5 => Some(Command::AdoptBackupStore(AdoptBackupStore {
+                    store: AdoptedStore {
+                        id: world.prng.bytes(),
+                        location: "/mnt/backups".to_owned(),
+                    },
+                    settled_histories: Vec::new(),
+                })),
                 _ => None,
             }
         },
@@ -119,7 +115,7 @@ fn run(workload: Workload, required: &[&str]) {
     let mut event_counts = EventCounts::default();
     let seeds = seeds();
     for seed in seeds.iter().take(SEEDS_MAX) {
-        let mut world = World::with_levels(*seed, 2, NetworkQuality::UNRELIABLE, Levels::newest());
+        let mut world = World::new(*seed, 2, NetworkQuality::UNRELIABLE);
         for _ in 0..STEPS {
             world.step(KEYS_MAX);
             let here = world.prng.below(2);
@@ -305,9 +301,7 @@ fn identity_command(world: &mut World, here: usize) -> Option<Command> {
             since: now,
             all_regions: false,
         })),
-        (1, _) if state.block(&of).is_none() && state.has_level(SHARED_REVOCATIONS_LEVEL) => {
-            Command::LiftBlocks(of)
-        }
+        (1, _) if state.block(&of).is_none() => Command::LiftBlocks(of),
         (1, _) => Command::UnblockIdentity(of),
         (_, Some(provider)) => Command::PutProviderKeys(Box::new(ProviderKeys {
             id: provider.id,

@@ -45,14 +45,10 @@ fn granted_before_conversion() -> (World, KeyName, [GrantId; 2], State) {
     (world, key, ids, backup)
 }
 
-const UPGRADE: Levels = Levels::Range {
-    first: PROTECTION_LEVEL,
-    last: SHARED_GRANTS_LEVEL,
-};
-
 /// Like [`granted`], at a feature level at which only the owner has the grants.
 fn granted_before_upgrade() -> (World, KeyName, [GrantId; 2]) {
-    let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, UPGRADE, Some(2));
+    let levels = Levels::upgrading_from(PROTECTION_LEVEL);
+    let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, levels, Some(2));
     world.form_council();
     world.protect(OWNER, true).unwrap();
     let key = world.create_ordinary_key(OWNER).unwrap();
@@ -334,13 +330,12 @@ fn owner_that_an_older_release_restores_stays_fenced_until_it_has_the_revocation
     // A restore starts at the newest level of the release that performs it.
     world.levels = Levels::fixed(PROTECTION_LEVEL);
     restore(&mut world, OWNER, &backup);
-    world.levels = UPGRADE;
     world.pause_grants(PARTNER, OWNER, true).unwrap();
-    assert!(!lifts_fence(&mut world, OWNER));
-    assert!(live(&world, OWNER, key).contains(&revoked));
 
     world.raise_level(OWNER, SHARED_GRANTS_LEVEL);
     assert!(!lifts_fence(&mut world, OWNER));
+    assert!(live(&world, OWNER, key).contains(&revoked));
+
     world.pause_grants(PARTNER, OWNER, false).unwrap();
     assert!(lifts_fence(&mut world, OWNER));
     assert_both_have(&world, key, &[kept]);

@@ -234,6 +234,7 @@ fn replica_that_missed_a_move_yields_to_the_restored_target() {
     let (mut world, key, _) = move_missed_by_replica(world_without_relays());
     let backup = world.regions[1].state.clone();
     destroy(&mut world, 0, &key);
+    world.raise_all(world.levels.last);
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
     lift_all_fences(&mut world);
@@ -347,6 +348,7 @@ fn fenced_primary_ships_its_record_after_another_loss() {
     let backup = world.regions[1].state.clone();
     create_account(&mut world, 0);
     destroy(&mut world, 0, &key);
+    world.raise_all(world.levels.last);
     restore(&mut world, 1, &backup);
     readmit(&mut world, 1);
     run_rounds(&mut world);
@@ -433,14 +435,10 @@ fn state(world: &World, here: usize, key: &KeyName) -> KeyState {
     world.regions[here].state.key(key).unwrap().state()
 }
 
-/// Returns regions whose deleted copies do not pass on a move.
+/// Returns regions at a level whose tombstones do not pass on a move, even after an upgrade.
 fn world_without_relays() -> World {
-    let mut world = World::with_levels(
-        1,
-        3,
-        NetworkQuality::RELIABLE,
-        Levels::fixed(TOMBSTONE_HISTORY_LEVEL - 1),
-    );
+    let levels = Levels::upgrading_from(TOMBSTONE_HISTORY_LEVEL - 1);
+    let mut world = World::with_levels(1, 3, NetworkQuality::RELIABLE, levels);
     world.form_council();
     world
 }

@@ -31,8 +31,9 @@ fn revocations_survive_failovers_and_restores() {
     assert!(checked > 0);
 }
 
+/// The old rules keep no histories. Their violations also show that the check can fail.
 #[test]
-fn revocations_are_undone_at_the_previous_level() {
+fn revocations_are_undone_by_the_old_rules() {
     let levels = Levels::fixed(KEPT_REVOCATIONS_LEVEL - 1);
     let mut violations = (0..50).filter_map(|seed| Run::new(seed, levels).finish().err());
     assert!(violations.any(|violation| violation.contains("was removed")));

@@ -7,7 +7,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, key_of};
-use kms_domain::feature_level::{REVOKED_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL};
+use kms_domain::feature_level::SPLIT_BRAIN_REPLICAS_LEVEL;
 use kms_domain::model::command::JoinCouncil;
 use kms_domain::model::council::{BallotId, Motion, Resolution, Vote};
 use kms_domain::model::iam::IamResource;
@@ -26,10 +26,7 @@ impl World {
     pub(crate) fn break_glass(&mut self, here: usize) {
         let others = self.others(here);
         let region = &self.regions[here];
-        let may = region.state.has_level(REVOKED_TAKEOVER_LEVEL)
-            && region.state.is_council_member()
-            && !region.cut_off
-            && !region.region().is_witness;
+        let may = region.state.is_council_member() && !region.cut_off && !region.region().is_witness;
         let alarm = others.iter().all(|there| self.regions[*there].cut_off);
         let named = region.state.is_lost(&self.regions[others[0]].name);
         if !may || !(alarm || self.prng.chance(20)) || (named && self.prng.chance(80)) {
@@ -80,7 +77,6 @@ impl World {
 
     /// Settles the split brain: picks one region at random, and has all others adopt its resolutions.
     pub(crate) fn settle_split_brain(&mut self) {
-        self.raise_all(REVOKED_TAKEOVER_LEVEL);
         let keep = self.prng.below(self.regions.len());
         let unsettled = |world: &Self| {
             let mut others = world.others(keep).into_iter();
@@ -160,8 +156,7 @@ fn user_owned_by_other_side_of_split_brain_cannot_be_changed() {
 
 /// Region 2 declares the others lost while it moves its role to region 1, and so takes the role back.
 /// Operators then settle for region 0, which has no copy. Region 1 yields because region 2 comes first, and
-/// region 2 yields because its side lost the split brain. From level 11, the first of the two withdraws its
-/// yield.
+/// region 2 yields because its side lost the split brain. The first of the two withdraws its yield.
 #[test]
 fn key_gets_a_primary_when_two_copies_yield_to_each_other() {
     let mut world = world(1, 3);
@@ -283,17 +278,14 @@ fn upgrade_ends_the_wait_for_a_replica_from_a_losing_side() {
         is_from_home: false,
         is_deleted: true,
     };
-    let levels = Levels::Range {
-        first: SPLIT_BRAIN_REPLICAS_LEVEL - 1,
-        last: SPLIT_BRAIN_REPLICAS_LEVEL,
-    };
+    let levels = Levels::upgrading_from(SPLIT_BRAIN_REPLICAS_LEVEL - 1);
     let mut world = World::with_levels(1, 3, NetworkQuality::RELIABLE, levels);
     let key = settle_after_a_new_replica(&mut world, sides);
     assert!(
         !(0..20).any(|_| world.round()),
         "the rules of a released level have changed"
     );
-    world.raise_all(SPLIT_BRAIN_REPLICAS_LEVEL);
+    world.raise_all(levels.last);
     converge_to_one_primary(&mut world, &key);
 }
 

@@ -30,7 +30,7 @@ struct RunFile {
 /// What remains of a run when all its nodes stop. Messages in flight and uncommitted proposals are lost.
 #[derive(Message)]
 pub(super) struct StoredRun {
-    /// The series and seed that produced it. Used in messages only.
+    /// The series and seed that produced it.
     #[prost(string, tag = "1")]
     pub(super) source: String,
     #[prost(message, repeated, tag = "2")]

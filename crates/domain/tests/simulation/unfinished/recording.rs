@@ -1,4 +1,4 @@
-//! Stops random runs at random moments, and stores those with unfinished work. Do this when a level is released:
+//! Stops random runs at random moments, and stores those with unfinished work. Do this before the floor rises:
 //!
 //! ```sh
 //! CONCORD_SIM_LEVEL=15 cargo test -p kms-domain --test main record_unfinished_runs -- --ignored
@@ -12,9 +12,8 @@ use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::key_of;
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
-use crate::simulation::random_runs::run_with_faults;
 use crate::simulation::recovery::protected_keys::run_randomly;
-use kms_domain::feature_level::{PROTECTION_LEVEL, READMISSION_LEVEL};
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use std::collections::BTreeMap;
 
 /// How many runs of a series show each kind of work, at least.
@@ -29,48 +28,23 @@ const KEYS_MAX: usize = 5;
 #[ignore = "writes the runs of a new feature level; see the documentation of this module"]
 fn record_unfinished_runs() {
     record(Series::Level(newest_level()));
-    if newest_level() == 14 {
-        record(Series::Mixed(newest_level()));
-    }
+    record(Series::Mixed(newest_level()));
 }
 
 fn record(series: Series) {
     let kinds = Work::possible_at(series.last_level()).into_iter();
-    let runs_per_kind = match series {
-        Series::Level(_) => RUNS_PER_KIND,
-        Series::Mixed(_) => 3 * RUNS_PER_KIND,
-    };
-    let mut missing: BTreeMap<Work, usize> = kinds.map(|work| (work, runs_per_kind)).collect();
+    let mut missing: BTreeMap<Work, usize> = kinds.map(|work| (work, RUNS_PER_KIND)).collect();
     let mut runs = Vec::new();
 
-    if matches!(series, Series::Mixed(_)) {
-        // These seeds once showed rare faults.
-        let pinned = [2_814, 3_589, 5_329, 5_994, 7_942].map(|seed| (seed, Levels::Pinned));
-        for (seed, levels) in pinned
-            .into_iter()
-            .chain([(6_699, Levels::Range { first: 4, last: 13 })])
-        {
-            let run = StoredRun::of(format!("regression seed {seed}"), &run_with_faults(seed, levels));
-            let world = run.resume(seed);
-            if series.has_levels_of(&world) && !unfinished_work(&world).is_empty() {
-                runs.push(run);
-            }
-        }
-    }
+    let levels = match series {
+        Series::Level(level) => Levels::fixed(level),
+        Series::Mixed(last) => Levels {
+            first: OLDEST_SERVED_LEVEL,
+            last,
+        },
+    };
 
     for seed in 0..SEED_MAX {
-        let last = series.last_level();
-        let levels = match series {
-            Series::Level(_) => Levels::fixed(last),
-            Series::Mixed(_) if seed % 5 == 0 => Levels::Range {
-                first: last - 1,
-                last,
-            },
-            Series::Mixed(_) => Levels::Range {
-                first: 1 + (seed % u64::from(last - 1)) as u32,
-                last,
-            },
-        };
         let run = StoredRun::of(format!("{series:?}, seed {seed}"), &interrupted_run(seed, levels));
 
         let world = run.resume(seed);
@@ -93,11 +67,11 @@ fn record(series: Series) {
 /// The seeds cycle through two to four regions with multi-Region keys, and two sites with protected keys and a
 /// witness.
 fn interrupted_run(seed: u64, levels: Levels) -> World {
-    let is_protected = seed % 4 == 3 && levels.first() >= PROTECTION_LEVEL;
+    let is_protected = seed % 4 == 3;
     let regions = [2, 3, 4, 3][(seed % 4) as usize];
     let witness = is_protected.then_some(2);
     let mut world = World::with_witness(seed, regions, NetworkQuality::RELIABLE, levels, witness);
-    world.form_council_if_supported();
+    world.form_council();
     world.allows_split_brain = regions == 2;
 
     if is_protected {
@@ -129,8 +103,7 @@ fn interrupted_run(seed: u64, levels: Levels) -> World {
     };
     run_phases(&mut world, PHASES_MAX);
 
-    let may_restore = regions > 2 && levels.first() >= READMISSION_LEVEL;
-    if may_restore && world.prng.chance(40) {
+    if regions > 2 && world.prng.chance(40) {
         let backup = world.regions[0].state.clone();
         run_phases(&mut world, 1);
         world.restore(0, &backup);

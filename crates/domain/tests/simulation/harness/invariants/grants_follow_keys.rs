@@ -26,7 +26,7 @@ impl Invariant for GrantsFollowKeys {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         let state = &entry.here.state;
         let here = &entry.here.name;
-        if !state.has_level(SHARED_GRANTS_LEVEL) {
+        if entry.here.region().feature_level < SHARED_GRANTS_LEVEL {
             return Ok(());
         }
 

@@ -109,7 +109,7 @@ fn record(row: &Row) -> Result<Option<Record>, String> {
             home: row.home.clone(),
             deleted: row.deleted,
             creation_date: None,
-            // Regions at older levels store no history.
+            // A row that arrived below the floor has no history.
             text: format!(
                 "{:?} {:?}",
                 IamResource {

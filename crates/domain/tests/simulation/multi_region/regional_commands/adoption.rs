@@ -3,16 +3,12 @@
 use super::single_region_key;
 use crate::simulation::harness::world::World;
 use kms_domain::Command;
-use kms_domain::feature_level::{ADOPTION_LEVEL, MIGRATION_CHECKS_LEVEL};
 use kms_domain::model::adoption::{AdoptKey, Adoption, PauseReadingThrough, Reader, RecordReaders};
 
 const ADOPTED_KEYS_MAX: usize = 2;
 
 pub(super) fn command(world: &mut World, here: usize) -> Option<Command> {
     let state = world.regions[here].state.clone();
-    if !state.has_level(ADOPTION_LEVEL) {
-        return None;
-    }
     let adopted: Vec<_> = state.adoptions(None).map(|row| row.key).collect();
     let mut adopt = AdoptKey {
         key: single_region_key(world, here),
@@ -43,7 +39,7 @@ pub(super) fn command(world: &mut World, here: usize) -> Option<Command> {
                 at: world.regions[here].clock(world.now_ms),
             }];
             let key = *world.prng.pick(&adopted)?;
-            if state.has_level(MIGRATION_CHECKS_LEVEL) && world.prng.chance(50) {
+            if world.prng.chance(50) {
                 return Some(Command::PauseReadingThrough(PauseReadingThrough {
                     region: world.regions[here].name.clone(),
                     account: key.account,

@@ -4,26 +4,25 @@ use super::permissions::Permission::{self, *};
 use super::permissions::{Fixture, PERMISSIONS, create, create_linked_key, inline, policy, put};
 use super::{recover, restore};
 use crate::simulation::harness::levels::Levels;
-use crate::simulation::harness::network::NetworkQuality;
+use crate::simulation::harness::network::Message;
 use crate::simulation::harness::world::World;
-use crate::simulation::recovery::failover::{promote, run_rounds};
+use crate::simulation::recovery::failover::promote;
 use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
+use kms_domain::messages::AnyShipment;
 use kms_domain::model::command::{SetAlias, SettleDisputes, SettleLostRevocation};
+use kms_domain::model::multi_region::{IdentityRecord, IdentityShipment, Shipment, ShipmentBody};
 use kms_domain::model::setting::{Setting, Value};
 use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Command, KmsError};
-
-const UPGRADING: Levels = Levels::Range {
-    first: KEPT_REVOCATIONS_LEVEL - 1,
-    last: KEPT_REVOCATIONS_LEVEL,
-};
+use std::rc::Rc;
 
 fn sites() -> (World, Fixture) {
     Fixture::install(1, Levels::newest(), Some(2))
 }
 
+/// Sites whose rows have no histories until they are upgraded.
 fn older_sites() -> (World, Fixture) {
-    Fixture::install(1, UPGRADING, Some(2))
+    Fixture::install(1, Levels::upgrading_from(KEPT_REVOCATIONS_LEVEL - 1), Some(2))
 }
 
 fn fail_over(world: &mut World) {
@@ -159,28 +158,6 @@ fn additions_wait_for_an_operator() {
         settle_all(&mut world, adopts);
         assert_denied(&world, &fixture, if adopts { &[] } else { &added });
     }
-}
-
-#[test]
-fn region_at_an_older_level_receives_a_dispute_after_its_upgrade() {
-    let (mut world, fixture) = Fixture::install(1, UPGRADING, None);
-    world.raise_level(0, KEPT_REVOCATIONS_LEVEL);
-    world.raise_level(1, KEPT_REVOCATIONS_LEVEL);
-    set_all(&mut world, &fixture, 0, &[InlineAllow], false);
-    world.converge();
-
-    set_all(&mut world, &fixture, 0, &[InlineAllow], true);
-    fail_over(&mut world);
-    world.heal(NetworkQuality::RELIABLE);
-    run_rounds(&mut world);
-    assert_eq!(disputes(&world).len(), 1);
-    assert!(world.refuses_disputes(2));
-    assert!(!fixture.is_given(&world.regions[2].state, InlineAllow));
-
-    world.raise_level(2, KEPT_REVOCATIONS_LEVEL);
-    recover(&mut world);
-    assert!(world.regions[2].state.has_disputes());
-    assert!(!fixture.is_given(&world.regions[2].state, InlineAllow));
 }
 
 #[test]
@@ -415,6 +392,31 @@ fn removal_from_before_an_upgrade_survives() {
     assert_denied(&world, &fixture, &[InlineAllow, ProtectedPolicy, KmipValue]);
 }
 
+/// Delivers the due records as an earlier release did to a region that could not store their histories.
+fn deliver_without_histories(world: &mut World, from: usize, to: usize) {
+    world.drive_all(from, to);
+    while let Some(mut message) = world.network.next(&mut world.prng) {
+        if let Message::Shipment { shipment, .. } = &mut message {
+            match Rc::make_mut(shipment) {
+                AnyShipment::Key(Shipment {
+                    body: ShipmentBody::Record { record, .. },
+                    ..
+                }) => record.history = None,
+                AnyShipment::Identity(IdentityShipment {
+                    record: IdentityRecord::IamResource(row),
+                    ..
+                }) => row.history = None,
+                _ => {}
+            }
+        }
+        world.arrive(message);
+    }
+
+    world.commit_all(to);
+    world.settle_network();
+    assert_eq!(world.regions[from].state.outbox_len(), 0);
+}
+
 #[test]
 fn old_backup_does_not_replace_rows_that_arrived_without_a_history() {
     let (mut world, fixture) = older_sites();
@@ -423,7 +425,7 @@ fn old_backup_does_not_replace_rows_that_arrived_without_a_history() {
     let backup = world.regions[0].state.clone();
     set_all(&mut world, &fixture, 0, &[InlineAllow, ProtectedPolicy], true);
     set_all(&mut world, &fixture, 0, &[Attachment], false);
-    world.converge();
+    deliver_without_histories(&mut world, 0, 1);
 
     world.raise_all(KEPT_REVOCATIONS_LEVEL);
     restore(&mut world, 0, &backup);
