@@ -4,15 +4,10 @@ use super::grants::{grant_receipt, receive_grant, ship_grant};
 use super::identities::{identity_receipt, receive_identity, ship_identity};
 use super::receive_key::{receipt, receive};
 use super::ship_key::ship;
-use crate::feature_level::{
-    ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, IAM_LEVEL, KEPT_REVOCATIONS_LEVEL, KMIP_DEVICES_LEVEL,
-    PROTECTED_IMPORTS_LEVEL, SHARED_GRANTS_LEVEL,
-};
-use crate::model::identity::AccessKeyStatus;
 use crate::model::key::KeyName;
 use crate::model::multi_region::{
     AcceptOutcome, GrantOutcome, GrantReceipt, GrantShipment, HandoverProof, IdentityOutcome,
-    IdentityReceipt, IdentityRecord, IdentityShipment, Receipt, RecordId, Shipment, ShipmentBody,
+    IdentityReceipt, IdentityShipment, Receipt, RecordId, Shipment, ShipmentBody,
 };
 use crate::model::rows::PeerRegion;
 use crate::multi_region::keys::epoch_chain::signer_of;
@@ -55,102 +50,6 @@ pub enum AnyReceipt {
 }
 
 impl<M> AnyShipment<M> {
-    /// The feature level that the receiver needs to decode this shipment, and to enforce its disputes.
-    pub fn required_level(&self) -> u32 {
-        if self.has_disputes() {
-            return KEPT_REVOCATIONS_LEVEL;
-        }
-
-        match self {
-            Self::Key(shipment) => match &shipment.body {
-                ShipmentBody::Abandoned(notice) if !notice.disables.is_empty() => KEPT_REVOCATIONS_LEVEL,
-                ShipmentBody::Abandoned(_) => ABANDONMENT_LEVEL,
-                ShipmentBody::MaterialsImported { terms, .. } if !terms.is_empty() => PROTECTED_IMPORTS_LEVEL,
-                ShipmentBody::Record { record, .. }
-                    if record.kmip.is_some() || record.owner().is_some() || record.is_adopted =>
-                {
-                    record.feature_level()
-                }
-                _ => 0,
-            },
-            Self::Identity(shipment) => match &shipment.record {
-                IdentityRecord::IamResource(row) if !row.kmip_devices.is_empty() => KMIP_DEVICES_LEVEL,
-                _ => 0,
-            },
-            Self::Grant(_) => SHARED_GRANTS_LEVEL,
-        }
-    }
-
-    fn has_disputes(&self) -> bool {
-        let history = match self {
-            Self::Key(shipment) if let ShipmentBody::Record { record, .. } = &shipment.body => {
-                &record.history
-            }
-            Self::Identity(shipment) if let IdentityRecord::IamResource(row) = &shipment.record => {
-                &row.history
-            }
-            _ => &None,
-        };
-        history
-            .as_ref()
-            .is_some_and(|history| !history.disputes.is_empty())
-    }
-
-    /// Whether a region at feature level `level` may receive this shipment. Below the IAM level, a region
-    /// treats every active access key as an administrator's, so it must not receive restricted ones.
-    pub fn is_safe_at_level(&self, state: &State, level: u32) -> bool {
-        let Self::Identity(shipment) = self else {
-            return true;
-        };
-        let administers = |user| state.iam_resource(&user).is_some_and(|user| user.administers());
-        match &shipment.record {
-            _ if level >= IAM_LEVEL => true,
-            IdentityRecord::Account(_) => true,
-            IdentityRecord::AccessKey(key) => {
-                key.status != AccessKeyStatus::Active || key.user.is_none_or(administers)
-            }
-            IdentityRecord::IamResource(_) => false,
-        }
-    }
-
-    /// Removes the fields that a region at feature level `level` does not support, because it would reject
-    /// the whole shipment. Returns whether the record must be sent again after that region raises its level.
-    pub fn fit_level(&mut self, level: u32) -> bool {
-        match self {
-            Self::Key(shipment) => {
-                if let ShipmentBody::Record {
-                    record,
-                    known_materials,
-                    ..
-                } = &mut shipment.body
-                {
-                    record.fit_level(level);
-                    if level < FAILOVER_RECORDS_LEVEL {
-                        known_materials.clear();
-                    }
-                }
-                false
-            }
-            Self::Identity(shipment) => match &mut shipment.record {
-                IdentityRecord::IamResource(row) if level < KEPT_REVOCATIONS_LEVEL => {
-                    row.history = None;
-                    false
-                }
-                IdentityRecord::AccessKey(record) if level < KEPT_REVOCATIONS_LEVEL => {
-                    // The record is not sent again for its creator, because a failover waits for every
-                    // report to be acknowledged.
-                    record.creator = None;
-                    if level >= IAM_LEVEL {
-                        return false;
-                    }
-                    record.user.take().is_some()
-                }
-                _ => false,
-            },
-            Self::Grant(_) => false,
-        }
-    }
-
     /// The record that the shipment concerns.
     pub fn record(&self) -> RecordId {
         match self {
@@ -265,7 +164,8 @@ pub fn receive_record<R: Reseal>(
     shipment: &AnyShipment<R::Sealed>,
     reseal: &R,
 ) -> Result<Command, AnyOutcome> {
-    if let Some(reason) = reason_to_refuse(state, peer, shipment) {
+    if peer.is_witness || !(state.shares_with(peer) || shipment.is_claim()) {
+        let reason = "a witness neither sends nor receives keys and identities".to_owned();
         return Err(match shipment {
             AnyShipment::Key(_) => AnyOutcome::Key(AcceptOutcome::Refused { reason }),
             AnyShipment::Identity(_) => AnyOutcome::Identity(IdentityOutcome::Refused { reason }),
@@ -284,18 +184,6 @@ pub fn receive_record<R: Reseal>(
             None => Ok(Command::AcceptGrant(Box::new(shipment.clone()))),
         },
     }
-}
-
-fn reason_to_refuse<M>(state: &State, peer: &PeerRegion, shipment: &AnyShipment<M>) -> Option<String> {
-    if peer.is_witness || !(state.shares_with(peer) || shipment.is_claim()) {
-        return Some("a witness neither sends nor receives keys and identities".to_owned());
-    }
-    if shipment.has_disputes() && !state.has_level(KEPT_REVOCATIONS_LEVEL) {
-        return Some(format!(
-            "a record with disputed settings needs feature level {KEPT_REVOCATIONS_LEVEL} here"
-        ));
-    }
-    None
 }
 
 /// Extracts the outcome from the reply to a shipment's command. `None` for any other reply.

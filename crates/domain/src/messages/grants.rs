@@ -1,7 +1,6 @@
 //! Builds and examines the shipments about the grants of protected keys.
 
 use crate::State;
-use crate::feature_level::SHARED_GRANTS_LEVEL;
 use crate::limits::{ENDED_RANGES_PER_KEY_MAX, GRANTS_PER_KEY_MAX};
 use crate::model::key::Key;
 use crate::model::multi_region::{
@@ -83,9 +82,6 @@ pub(crate) fn examine_grant<'a>(
     let region = state.region().ok_or("this region is not bootstrapped")?;
     if let Some(problem) = address_problem(state, region, (from, shipment.from_incarnation), &shipment.to) {
         return Err(problem);
-    }
-    if !state.has_level(SHARED_GRANTS_LEVEL) {
-        return Err(format!("grants need feature level {SHARED_GRANTS_LEVEL} here"));
     }
 
     let no_copy = "this region has no protected copy of the key";

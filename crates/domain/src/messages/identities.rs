@@ -2,7 +2,6 @@
 //! it again against the state at that point in the log.
 
 use crate::State;
-use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
 use crate::model::key::WrappedMaterial;
@@ -117,19 +116,9 @@ pub fn receive_identity<R: Reseal>(
         IdentityRecord::Account(record) => IdentityRecord::Account(record.clone()),
         IdentityRecord::AccessKey(record) => {
             let secret = wrapped_secret(state, region, peer, record, reseal)?;
-            let mut record = record.with_secret(secret);
-            if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
-                record.creator = None;
-            }
-            IdentityRecord::AccessKey(record)
+            IdentityRecord::AccessKey(record.with_secret(secret))
         }
-        IdentityRecord::IamResource(row) => {
-            let mut row = row.clone();
-            if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
-                row.history = None;
-            }
-            IdentityRecord::IamResource(row)
-        }
+        IdentityRecord::IamResource(row) => IdentityRecord::IamResource(row.clone()),
     };
     Ok(IdentityShipment {
         from: shipment.from.clone(),

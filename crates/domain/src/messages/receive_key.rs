@@ -2,10 +2,6 @@
 //! rewraps its materials, so that apply needs no cryptography.
 
 use crate::State;
-use crate::feature_level::{
-    ABANDONMENT_LEVEL, FAILOVER_RECORDS_LEVEL, KEPT_REVOCATIONS_LEVEL, LOST_COPIES_LEVEL,
-    PROTECTED_IMPORTS_LEVEL,
-};
 use crate::model::history::Version;
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
@@ -54,31 +50,15 @@ pub fn receive<R: Reseal>(
             revision,
             materials,
             terms,
-        } => {
-            if !terms.is_empty() && !state.has_level(PROTECTED_IMPORTS_LEVEL) {
-                return Err(refused(format!(
-                    "a protected key with imported material needs feature level {PROTECTED_IMPORTS_LEVEL} here"
-                )));
-            }
-            ShipmentBody::MaterialsImported {
-                incarnation: *incarnation,
-                revision: *revision,
-                materials: materials.clone(),
-                terms: terms.clone(),
-            }
-        }
+        } => ShipmentBody::MaterialsImported {
+            incarnation: *incarnation,
+            revision: *revision,
+            materials: materials.clone(),
+            terms: terms.clone(),
+        },
         ShipmentBody::Abandoned(notice) => {
-            if !state.has_level(ABANDONMENT_LEVEL) {
-                return Err(refused(format!(
-                    "an abandonment notice needs feature level {ABANDONMENT_LEVEL} here"
-                )));
-            }
-
             let mut notice = notice.clone();
             notice.proofs = verified_suffix(state, region, &shipment.key, &notice.proofs, reseal).to_vec();
-            if !state.has_level(KEPT_REVOCATIONS_LEVEL) {
-                notice.disables.clear();
-            }
             ShipmentBody::Abandoned(notice)
         }
         ShipmentBody::Claim(claim) => {
@@ -115,22 +95,13 @@ pub fn receive<R: Reseal>(
             let verified = verified_suffix(state, region, &shipment.key, proofs, reseal);
             view.proofs = verified;
             examine(state, &view)?;
-            let begins_disabled = creation.as_ref().is_some_and(|creation| creation.disabled);
-            check_feature_level(state, record, begins_disabled)?;
 
-            let mut record = record.clone();
-            // Fields of a higher feature level must not enter this region's log.
-            record.fit_level(region.feature_level);
             ShipmentBody::Record {
                 replica_incarnation: *replica_incarnation,
-                materials: rewrap_materials(state, region, peer, &shipment.key, &record, materials, reseal)?,
-                record,
+                materials: rewrap_materials(state, region, peer, &shipment.key, record, materials, reseal)?,
+                record: record.clone(),
                 complete: *complete,
-                known_materials: if state.has_level(FAILOVER_RECORDS_LEVEL) {
-                    known_materials.clone()
-                } else {
-                    Vec::new()
-                },
+                known_materials: known_materials.clone(),
                 possession: verified_possession(state, region, peer, &shipment.key, possession, reseal),
                 creation: creation
                     .as_ref()
@@ -147,33 +118,6 @@ pub fn receive<R: Reseal>(
         key: shipment.key,
         body,
     })
-}
-
-/// Refuses a record that needs a higher feature level than this region has.
-fn check_feature_level(
-    state: &State,
-    record: &SharedRecord,
-    begins_disabled: bool,
-) -> Result<(), AcceptOutcome> {
-    if let Some(level) = record.kmip.as_ref().map(|object| object.feature_level())
-        && !state.has_level(level)
-    {
-        return Err(refused(format!("a KMIP object needs feature level {level} here")));
-    }
-
-    if (record.owner().is_some() || record.is_adopted) && !state.has_level(record.feature_level()) {
-        return Err(refused(format!(
-            "a protected or adopted key needs feature level {} here",
-            record.feature_level()
-        )));
-    }
-
-    if begins_disabled && !state.has_level(LOST_COPIES_LEVEL) {
-        return Err(refused(format!(
-            "creating a disabled replica needs feature level {LOST_COPIES_LEVEL} here"
-        )));
-    }
-    Ok(())
 }
 
 /// Builds the receipt for `shipment`. `state` must include the shipment's command, or be the state that

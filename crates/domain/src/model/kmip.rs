@@ -7,7 +7,6 @@ use super::command::NewMaterial;
 use super::error::KmsError;
 use super::key::{Key, KeyName};
 use super::multi_region::RecordStamp;
-use crate::feature_level::{KEPT_REVOCATIONS_LEVEL, KMIP_EXTENSIONS_LEVEL, KMIP_LEVEL};
 use crate::vocabulary::{
     Incarnation, KeyArn, KeyId, KmipObjectType, KmipScope, KmipState, RegionName, Timestamp,
 };
@@ -220,22 +219,6 @@ impl KmipObject {
         let are_imported = is_holder_imported && self.identifier.is_some();
         matches!(label, KmipLabel::Name(_))
             && (are_imported || self.replaces.is_some_and(|replaced| replaced.key_id == holder))
-    }
-
-    /// The feature level that a region needs to store and serve the object.
-    pub const fn feature_level(&self) -> u32 {
-        const OPAQUE_FORMAT: u32 = 2;
-        let is_opaque_key = matches!(
-            (self.content.object_type, self.content.key_format),
-            (KmipObjectType::SymmetricKey, OPAQUE_FORMAT)
-        );
-        if self.is_disabled {
-            KEPT_REVOCATIONS_LEVEL
-        } else if is_opaque_key || self.identifier.is_some() || self.replaces.is_some() {
-            KMIP_EXTENSIONS_LEVEL
-        } else {
-            KMIP_LEVEL
-        }
     }
 
     /// Whether `other` has the same fields that can never change.

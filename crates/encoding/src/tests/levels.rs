@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use kms_domain::Proposal;
 use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL, NEWEST_RELEASED_LEVEL};
+use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 use sha2::{Digest, Sha256};
 
@@ -114,8 +115,8 @@ fn proposal_level_covers_every_field_it_contains() {
         let proposal: Proposal = Source(seed).draw();
         let message =
             DynamicMessage::decode(descriptor.clone(), encode_proposal(&proposal).as_slice()).unwrap();
-        // Every version can read level 1, even before the region is bootstrapped.
-        let needed = feature_level_of(&proposal).max(1);
+        // Every node that receives a proposal can read the fields of the floor.
+        let needed = feature_level_of(&proposal).max(OLDEST_SERVED_LEVEL);
         assert!(
             newest(&message, &levels) <= needed,
             "seed {seed}: {:?}",

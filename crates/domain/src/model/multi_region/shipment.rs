@@ -3,10 +3,6 @@
 use super::link::Linked;
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
-use crate::feature_level::{
-    ABANDONMENT_LEVEL, ADOPTION_LEVEL, KEPT_REVOCATIONS_LEVEL, LINKING_LEVEL, LOST_COPIES_LEVEL,
-    PROTECTED_IMPORTS_LEVEL, PROTECTION_LEVEL, ROLLED_BACK_CHANGES_LEVEL, SHARED_REVOCATIONS_LEVEL,
-};
 use crate::model::history::History;
 use crate::model::key::{ImportTerm, KeyName, PendingRotation, RotationKind};
 use crate::model::kmip::KmipObject;
@@ -79,58 +75,6 @@ impl SharedRecord {
     /// See [`crate::model::key::Key::owner`].
     pub fn owner(&self) -> Option<&RegionName> {
         Some(&self.linked.as_ref()?.protected.as_ref()?.owner)
-    }
-
-    /// The lowest feature level that can read every field that is set in this record, or 0 if any level can.
-    /// The history does not count, because an older region can do without it.
-    pub fn feature_level(&self) -> u32 {
-        let has_recovery_fields =
-            !self.excluded.is_empty() || !self.takeovers.is_empty() || self.lost_home.is_some();
-        match (self.lost_copies.is_empty(), has_recovery_fields) {
-            _ if self.kmip.as_ref().is_some_and(|object| object.is_disabled) => KEPT_REVOCATIONS_LEVEL,
-            _ if self.owner().is_some() && self.origin == KeyOrigin::External => PROTECTED_IMPORTS_LEVEL,
-            _ if self.is_adopted => ADOPTION_LEVEL,
-            _ if self.owner().is_some() => PROTECTION_LEVEL,
-            _ if self
-                .linked
-                .as_ref()
-                .is_some_and(|linked| !linked.disables.is_empty()) =>
-            {
-                SHARED_REVOCATIONS_LEVEL
-            }
-            _ if self.kmip.is_some() => self.kmip.as_deref().map_or(0, KmipObject::feature_level),
-            _ if self.linked.is_some() => LINKING_LEVEL,
-            _ if !self.abandoned.is_empty() => ABANDONMENT_LEVEL,
-            (false, _) => LOST_COPIES_LEVEL,
-            (true, true) => ROLLED_BACK_CHANGES_LEVEL,
-            (true, false) => 0,
-        }
-    }
-
-    /// Clears the fields that a region at this feature level cannot read.
-    pub(crate) fn fit_level(&mut self, level: u32) {
-        if level < ROLLED_BACK_CHANGES_LEVEL {
-            self.excluded.clear();
-            self.takeovers.clear();
-            self.lost_home = None;
-        }
-        if level < LOST_COPIES_LEVEL {
-            self.lost_copies.clear();
-        }
-        if level < LINKING_LEVEL {
-            self.linked = None;
-        }
-        if level < SHARED_REVOCATIONS_LEVEL
-            && let Some(linked) = &mut self.linked
-        {
-            linked.disables.clear();
-        }
-        if level < ABANDONMENT_LEVEL {
-            self.abandoned.clear();
-        }
-        if level < KEPT_REVOCATIONS_LEVEL {
-            self.history = None;
-        }
     }
 }
 

@@ -1,8 +1,7 @@
-//! The creator of an access key, among regions of which only some can store it.
+//! The creator of an access key, which records from earlier releases lack.
 
 use super::*;
 use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
-use crate::messages::AnyShipment;
 use crate::model::command::RaiseFeatureLevel;
 use crate::model::identity::Creator;
 use crate::multi_region::identities::home_row::ReplicatedIdentity;
@@ -54,27 +53,4 @@ fn successor_keeps_a_creator_that_either_copy_has() {
 
     assert_eq!(with.clone().with_stricter_status(&without).creator, Some(bob()));
     assert_eq!(without.with_stricter_status(&with).creator, Some(bob()));
-}
-
-#[test]
-fn older_region_receives_a_final_record_without_the_creator() {
-    let shipment = |creator| {
-        AnyShipment::Identity(IdentityShipment {
-            from: at(DUBLIN),
-            from_incarnation: Incarnation([1; 16]),
-            to: at(SINGAPORE),
-            lost_home: None,
-            record: IdentityRecord::AccessKey(record(1, creator)),
-        })
-    };
-
-    for (level, creator) in [
-        (KEPT_REVOCATIONS_LEVEL - 1, None),
-        (KEPT_REVOCATIONS_LEVEL, Some(bob())),
-    ] {
-        let mut fitted = shipment(Some(bob()));
-        let must_resend = fitted.fit_level(level);
-        assert!(!must_resend);
-        assert_eq!(fitted, shipment(creator));
-    }
 }
