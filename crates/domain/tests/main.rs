@@ -5,6 +5,7 @@
 mod injected_faults;
 mod layers;
 mod recovery_page;
+mod released_levels;
 mod replay;
 mod settings;
 mod simulation;

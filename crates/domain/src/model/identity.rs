@@ -57,7 +57,7 @@ pub struct AccessKey {
     /// users; it then authenticates an administrator of its account.
     pub user: Option<IamId>,
     /// The creator. `None` if the access key was created, or received, below
-    /// [`KEPT_REVOCATIONS_LEVEL`](crate::feature_level::KEPT_REVOCATIONS_LEVEL).
+    /// `KEPT_REVOCATIONS_LEVEL`.
     pub creator: Option<Creator>,
 }
 

@@ -25,7 +25,7 @@ impl State {
     }
 
     /// Whether the region is at this feature level or a higher one. False before bootstrap.
-    pub fn has_level(&self, level: u32) -> bool {
+    pub(crate) fn has_level(&self, level: u32) -> bool {
         self.region().is_some_and(|region| region.feature_level >= level)
     }
 

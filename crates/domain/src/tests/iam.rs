@@ -390,7 +390,7 @@ fn last_use_keeps_the_newest_and_skips_unknown_identities() {
     use crate::model::identity::IdentityId;
     use crate::model::last_use::{LAST_USES_PER_COMMAND_MAX, LastUse};
 
-    let mut region = region_at(crate::feature_level::LAST_USE_LEVEL);
+    let mut region = region_at(crate::feature_level::FEATURE_LEVEL);
     region.run(access_key(1, "alice")).expect("created");
     let [key, unknown] = [1, 2].map(|number| IdentityId::AccessKey(AccessKeyId::from_random([number; 10])));
     let used = |of, after_ms| LastUse {

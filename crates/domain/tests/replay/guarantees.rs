@@ -4,11 +4,11 @@ use super::coverage::variant;
 use super::format::{self, Log};
 use super::player::{Replayed, level_of, replay};
 use crate::injected_faults::{ALL_FAULTS, with_fault};
-use kms_domain::fault_injection::Fault;
-use kms_domain::feature_level::{
-    FEATURE_LEVEL, FIRST_LEVEL, LOSS_LEVEL, NEWEST_RELEASED_LEVEL, READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL,
-    ROLLED_BACK_CHANGES_LEVEL,
+use crate::released_levels::{
+    FIRST_LEVEL, LOSS_LEVEL, READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL, ROLLED_BACK_CHANGES_LEVEL,
 };
+use kms_domain::fault_injection::Fault;
+use kms_domain::feature_level::{FEATURE_LEVEL, NEWEST_RELEASED_LEVEL};
 use kms_domain::{Command, Row, State, every_command};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

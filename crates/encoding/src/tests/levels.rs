@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kms_domain::Proposal;
-use kms_domain::feature_level::{FEATURE_LEVEL, FIRST_LEVEL, NEWEST_RELEASED_LEVEL};
+use kms_domain::feature_level::{FEATURE_LEVEL, NEWEST_RELEASED_LEVEL};
 use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
 use sha2::{Digest, Sha256};
@@ -67,7 +67,7 @@ fn every_declared_field_and_value_has_a_level() {
              its level, {level}, is unreleased"
         );
         assert!(
-            (FIRST_LEVEL..=FEATURE_LEVEL).contains(&level),
+            (1..=FEATURE_LEVEL).contains(&level),
             "{name} has level {level}, but FEATURE_LEVEL is {FEATURE_LEVEL}"
         );
     }

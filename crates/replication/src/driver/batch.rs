@@ -118,14 +118,14 @@ impl Shipped {
     }
 }
 
-/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. `peer_level` is the
-/// peer's feature level. Blocks for about 0.1 ms per key material.
+/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. Blocks for about
+/// 0.1 ms per key material.
 ///
 /// # Errors
 /// If the region's signing key is unavailable, which affects all records.
 pub(crate) fn build_batch(
     state: &State,
-    (peer, peer_level): (&PeerRegion, u32),
+    peer: &PeerRegion,
     records: Vec<RecordId>,
     key_ring: &dyn KeyRing,
     bytes: usize,
@@ -153,11 +153,6 @@ pub(crate) fn build_batch(
         }
 
         match ship_record(state, peer, &record, &reseal) {
-            // A peer that cannot decode this shipment would reject the others in the batch too.
-            Ok(Some(shipment)) if peer_level < shipment.required_level() => {
-                let reason = format!("{} needs feature level {}", peer.name, shipment.required_level());
-                results.push((record, RecordResult::Failed(reason)));
-            }
             Ok(Some(shipment)) => {
                 let encoded = encode_sealed_shipment(&shipment);
                 route

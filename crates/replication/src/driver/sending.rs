@@ -58,10 +58,9 @@ pub(crate) async fn send_batch(
         connection,
     };
 
-    let peer_level = match served_level(&shared, &peer, &client, shared.limits.call_timeout).await {
-        Ok(level) => level,
-        Err(error) => return failed(error),
-    };
+    if let Err(error) = served_level(&shared, &peer, &client, shared.limits.call_timeout).await {
+        return failed(error);
+    }
 
     let building = {
         let shared = Arc::clone(&shared);
@@ -70,7 +69,7 @@ pub(crate) async fn send_batch(
         move || {
             build_batch(
                 &state,
-                (&peer, peer_level),
+                &peer,
                 records,
                 shared.key_ring.as_ref(),
                 batch_bytes,

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use kms_crypto::material::KeyMaterial;
 use kms_domain::Command;
-use kms_domain::feature_level::FEATURE_LEVEL;
 use kms_domain::messages::{AnyReceipt, AnyShipment, receipt, ship, ship_record};
 use kms_domain::model::command::{EnableKeyRotation, Pulse, SetAccessKeyStatus};
 use kms_domain::model::identity::AccessKeyStatus;
@@ -410,14 +409,7 @@ fn only_an_active_access_key_waits_for_its_user() {
     let (id, peer) = (access_key_id(1), source.pinned(&destination));
     let shipped = || {
         let records = vec![IdentityId::AccessKey(id).into()];
-        let batch = build_batch(
-            &source.state(),
-            (&peer, FEATURE_LEVEL),
-            records,
-            &source.keys,
-            1 << 20,
-            clock()(),
-        );
+        let batch = build_batch(&source.state(), &peer, records, &source.keys, 1 << 20, clock()());
         batch.unwrap().shipped.len()
     };
     assert_eq!(shipped(), 0);

@@ -13,7 +13,7 @@ pub struct BuiltInPolicy {
     /// The policy's name, which is the last part of its ARN.
     pub name: &'static str,
     /// The feature level from which it can be attached.
-    pub level: u32,
+    pub(crate) level: u32,
     /// The description that GetPolicy returns.
     pub description: &'static str,
     /// The policy document.

@@ -3,13 +3,13 @@
 
 use super::failover::{promote, rotate, run_rounds};
 use super::restored_together::{create_account, delete, destroy, lift_all_fences, role, world};
+use crate::released_levels::TOMBSTONE_HISTORY_LEVEL;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::model_crypto::wrap;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, copy, key_of};
 use crate::simulation::multi_region::imported_keys::imported_everywhere;
-use kms_domain::feature_level::TOMBSTONE_HISTORY_LEVEL;
 use kms_domain::model::command::CreateAccessKey;
 use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::key::KeyName;

@@ -2,12 +2,12 @@
 
 use super::failover::{promote, rotate, run_rounds};
 use super::protected_keys::installation;
+use crate::released_levels::RETIREMENT_LEVEL;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::council::validate_motion;
-use kms_domain::feature_level::RETIREMENT_LEVEL;
 use kms_domain::model::council::Motion;
 use kms_domain::model::key::KeyName;
 use kms_domain::state::Stranded;

@@ -3,11 +3,11 @@
 //! region's resolutions.
 
 use super::restored_together::{create_account, delete, destroy, role, world};
+use crate::released_levels::SPLIT_BRAIN_REPLICAS_LEVEL;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::{begin_move, key_of};
-use kms_domain::feature_level::SPLIT_BRAIN_REPLICAS_LEVEL;
 use kms_domain::model::command::JoinCouncil;
 use kms_domain::model::council::{BallotId, Motion, Resolution, Vote};
 use kms_domain::model::iam::IamResource;

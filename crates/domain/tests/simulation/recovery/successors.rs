@@ -5,10 +5,10 @@ use super::protected_keys::{
     assert_protected, fail_back, installation, pass_a_month, protected, recreate, states,
 };
 use super::restored_together::delete;
+use crate::released_levels::MANAGEMENT_LEVEL;
 use crate::simulation::harness::losses::member;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use kms_domain::feature_level::MANAGEMENT_LEVEL;
 use kms_domain::model::command::{ProtectedAccount, Pulse, RecordPredecessor, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};

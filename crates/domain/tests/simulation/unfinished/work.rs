@@ -1,9 +1,9 @@
 //! The kinds of work that a stored run has left unfinished.
 
+use crate::released_levels::{LOSS_LEVEL, PROTECTION_LEVEL, READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL};
 use crate::simulation::harness::invariants::has_split_brain;
 use crate::simulation::harness::world::World;
 use kms_domain::State;
-use kms_domain::feature_level::{LOSS_LEVEL, PROTECTION_LEVEL, READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL};
 use kms_domain::model::key::Key;
 use kms_domain::model::multi_region::MultiRegion;
 use std::collections::BTreeSet;

@@ -3,8 +3,8 @@
 //! unless the region that made it was restored or, for a creation, the key was erased somewhere.
 
 use super::{AppliedEntry, Invariant, key_changes};
+use crate::released_levels::SHARED_GRANTS_LEVEL;
 use crate::simulation::harness::region::SimRegion;
-use kms_domain::feature_level::SHARED_GRANTS_LEVEL;
 use kms_domain::model::grant::EndedGrants;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{GrantId, Incarnation};

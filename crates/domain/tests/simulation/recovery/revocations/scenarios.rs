@@ -3,11 +3,11 @@
 use super::permissions::Permission::{self, *};
 use super::permissions::{Fixture, PERMISSIONS, create, create_linked_key, inline, policy, put};
 use super::{recover, restore};
+use crate::released_levels::KEPT_REVOCATIONS_LEVEL;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::Message;
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::failover::promote;
-use kms_domain::feature_level::KEPT_REVOCATIONS_LEVEL;
 use kms_domain::messages::AnyShipment;
 use kms_domain::model::command::{SetAlias, SettleDisputes, SettleLostRevocation};
 use kms_domain::model::multi_region::{IdentityRecord, IdentityShipment, Shipment, ShipmentBody};
