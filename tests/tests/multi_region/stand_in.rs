@@ -3,7 +3,7 @@
 use anyhow::Context;
 use aws_sdk_kms::error::ProvideErrorMetadata;
 use kms_harness::aws_sdk::client_for;
-use kms_harness::calls::{SETTLED, any_kms, create_key, iam, replicate};
+use kms_harness::calls::{SETTLED, any_kms, create_key, iam, replicate, reported};
 use kms_harness::cluster::{ACCOUNT, Cluster};
 use kms_harness::failover::{GUEST_SESSIONS, enable_stand_in};
 use kms_harness::health::{Probe, enable_probes, kmsctl_status};
@@ -13,7 +13,7 @@ use kms_harness::names::NodeName;
 use kms_harness::programs::run_python;
 use kms_harness::restore::{plan_first, restore_on};
 use kms_harness::summary::skipped;
-use kms_harness::test_cluster::TestCluster;
+use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
 use kms_proto::kms::v1::GenerateRandomRequest;
 use std::fs;
@@ -116,6 +116,18 @@ async fn ciphertexts_and_guest_sessions_outlast_an_outage() -> anyhow::Result<()
         cluster.region_ready(&node.region).await?;
         run(&cluster, step).await?;
     }
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_reports_a_partnership_that_only_one_region_lists() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("one_sided", &[ADDRESSED, STAND_IN], 1, |_| ()).await?;
+    let section = format!("[stand_in]\nregions = [{ADDRESSED:?}, {STAND_IN:?}]");
+    append_config(&cluster, &NodeName::new(STAND_IN, 1), &section)?;
+    cluster.bring_up().await?;
+
+    reported(&cluster, "stand_in_incomplete", "do not exchange").await?;
     cluster.passed();
     Ok(())
 }

@@ -281,27 +281,25 @@ impl Site {
 
     /// Stops a node of us-east-1 if it runs, starts it, and waits until it is ready.
     pub(super) async fn restart(&self, id: u16) -> anyhow::Result<()> {
-        self.restart_node(&self.node("us-east-1", id), self.base(id))
+        self.start_again(&self.node("us-east-1", id))?;
+        until("the node", WITHIN, || http_get(self.base(id) + PROBES, "/readyz"))
             .await
+            .map(drop)
     }
 
-    /// Like [`Site::restart`], for the only node of another region.
+    /// Like [`Site::restart`], for the only node of another region. A witness has no probes, so this asks `kmsctl`.
     pub(super) async fn restart_peer(&self, region: &str) -> anyhow::Result<()> {
-        let (_, base) = self
-            .peers
-            .iter()
-            .find(|(name, _)| *name == region)
-            .context("no such region")?;
-        self.restart_node(&self.node(region, 1), *base).await
+        self.start_again(&self.node(region, 1))?;
+        self.retry(&format!("kmsctl -c {region} region wait-for-node 1"))
+            .await
+            .map(drop)
     }
 
-    async fn restart_node(&self, node: &NodeFiles, base: u16) -> anyhow::Result<()> {
+    fn start_again(&self, node: &NodeFiles) -> anyhow::Result<()> {
         node.signal(Signal::SIGTERM)?;
         node.wait_gone(WITHIN)?;
         start_node(node, &self.kmsd)?;
-        until("the node", WITHIN, || http_get(base + PROBES, "/readyz"))
-            .await
-            .map(drop)
+        Ok(())
     }
 
     pub(super) async fn serves_keys(&self, id: u16) -> bool {

@@ -22,15 +22,19 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     // An old node that its region has left behind needs the restart in order to catch up.
     if let Some(upgrade) = RequiredUpgrade::of_region(nodes).filter(|upgrade| upgrade.is_region_below_floor) {
-        return Err(refusal(id, &upgrade));
+        return Err(refusal(id, &[upgrade]));
     }
 
-    for (peer, level) in peer_levels(session, nodes).await? {
-        if let Some(upgrade) = level.and_then(|level| RequiredUpgrade::of_peer(&peer, level)) {
-            return Err(refusal(id, &upgrade));
-        }
+    let upgrades: Vec<RequiredUpgrade> = peer_levels(session, nodes)
+        .await?
+        .into_iter()
+        .filter_map(|(peer, level)| RequiredUpgrade::of_peer(&peer, level?))
+        .collect();
+    if upgrades.is_empty() {
+        Ok(())
+    } else {
+        Err(refusal(id, &upgrades))
     }
-    Ok(())
 }
 
 /// Returns the highest known level of each peer. It omits lost peers, which may never return to be upgraded.
@@ -77,10 +81,14 @@ async fn peer_levels(
     Ok(levels)
 }
 
-fn refusal(id: u64, upgrade: &RequiredUpgrade) -> Failure {
+fn refusal(id: u64, upgrades: &[RequiredUpgrade]) -> Failure {
+    let reasons: Vec<String> = upgrades
+        .iter()
+        .map(|upgrade| format!("{} {}", upgrade.summary, upgrade.step))
+        .collect();
     Failure::RestartRefused(format!(
-        "node {id} is not safe to restart. {} {} To check a restart that installs {PREVIOUS_RELEASE}, use the \
-         kmsctl of that release.",
-        upgrade.summary, upgrade.step
+        "node {id} is not safe to restart. {} To check a restart that installs {PREVIOUS_RELEASE}, use the kmsctl \
+         of that release.",
+        reasons.join(" ")
     ))
 }
