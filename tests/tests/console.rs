@@ -4,5 +4,4 @@ mod account;
 mod browser;
 mod keys;
 mod operator;
-mod serving;
 mod stand_in;

@@ -3,7 +3,5 @@
 mod audit_archive;
 mod chart;
 mod integrations;
-mod kubernetes_plugin;
 mod object_storage;
-mod probes;
 mod system_tools;

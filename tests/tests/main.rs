@@ -1,4 +1,5 @@
 //! End-to-end tests of the product's guarantees, on real processes. Each file covers one guarantee.
+//! `essential.rs` has the modules that the default tier needs.
 #![allow(clippy::unwrap_used, clippy::print_stderr)]
 
 mod access;
@@ -17,7 +18,6 @@ mod multi_region;
 mod operating;
 mod recovery;
 mod region;
-mod repository;
 mod seals;
 mod security;
 mod storage;

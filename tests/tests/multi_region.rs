@@ -2,7 +2,6 @@
 
 mod addressing;
 mod council;
-mod cross_region_decrypt;
 mod heartbeats;
 mod latency;
 mod protected_accounts;

@@ -1,12 +1,9 @@
 //! Failover, failback, abandonment and restore.
 
 mod abandonment;
-mod backups;
 mod deleted_key;
 mod dry_runs;
 mod every_revocation;
-mod failover;
 mod failover_runbook;
 mod interrupted_operations;
 mod preparation;
-mod runbooks;

@@ -1,11 +1,9 @@
 //! One region: node failures, membership changes and clocks.
 
 mod clocks;
-mod crash;
 mod draining;
 mod half_working;
 mod moved_region;
-mod node_failure;
 mod repeated_replacement;
 mod replacement;
 mod slow_links;

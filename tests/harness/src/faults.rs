@@ -5,6 +5,7 @@
 use crate::cluster::Cluster;
 use crate::files::private_folder;
 use crate::names::NodeName;
+use crate::test_cluster::TestCluster;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -86,4 +87,13 @@ pub fn jump_clock(cluster: &Cluster, node: &NodeName, offset_ms: i64) -> anyhow:
 /// Stops a node's rate clock, and sets it to `elapsed_ms` after the time at which it first stopped.
 pub fn set_rate_clock(cluster: &Cluster, node: &NodeName, elapsed_ms: u64) -> anyhow::Result<()> {
     set(cluster, node, RATE_CLOCK, elapsed_ms).map(drop)
+}
+
+/// Plans a region of one node that has this injected fault.
+pub async fn cluster_with_fault(fault: &str) -> anyhow::Result<TestCluster> {
+    let mut cluster = TestCluster::make(fault, &["us-east-1"], 1, |_| ()).await?;
+    for node in cluster.nodes() {
+        set_variable(&mut cluster, &node, "PLANTED", fault)?;
+    }
+    Ok(cluster)
 }

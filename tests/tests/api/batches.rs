@@ -1,6 +1,5 @@
 //! The batch operations: their results, limits and audit records.
 
-mod like_single_calls;
 mod rates;
 
 use super::{OTHER_REGION, REGION};

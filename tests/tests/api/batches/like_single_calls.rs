@@ -1,7 +1,6 @@
 //! Sends the same items as a batch and as single calls, for several callers and keys. The results, the error
 //! messages and the audit records must be equal, so a batch grants and reveals nothing more.
 
-use super::REGION;
 use anyhow::Context;
 use aws_credential_types::Credentials;
 use base64::Engine;
@@ -19,6 +18,7 @@ use serde_json::{Value, json};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+const REGION: &str = "us-east-1";
 const OTHER_ACCOUNT: &str = "444455556666";
 const TENANTS: [Option<&str>; 4] = [Some("a"), Some("b"), Some("a"), None];
 
