@@ -13,6 +13,7 @@ use tonic::{Code, Request, Status};
 
 use super::dial::Peers;
 use super::local_node::{CallingNode, LocalNode};
+use super::peer::CallError;
 use super::unknown_callers::{CallerStatus, CallerVerifier};
 use crate::type_config::{NodeId, StoredMembership};
 use crate::wire::{store_id_from_pb, stored_membership_from_pb};
@@ -188,8 +189,13 @@ impl Admission {
             return Ok(());
         };
         let peer = self.peers.shared(header.node_id, member);
-        let checked = self.local.old_members.check(&peer, header).await;
-        checked.map_err(|error| denied(error.to_string()))
+
+        // The address may be outdated, and only this caller's entries can correct it. Serving a member that cannot be
+        // asked is safe, because this node does not count its votes or acknowledgements.
+        match self.local.old_members.check(&peer, header).await {
+            Err(error @ CallError::TooOld(_)) => Err(denied(error.to_string())),
+            _ => Ok(()),
+        }
     }
 
     /// Returns the store that the caller must have.

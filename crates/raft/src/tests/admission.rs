@@ -113,6 +113,7 @@ async fn member_cannot_use_another_nodes_vote() {
     let append = pb::AppendEntriesRequest {
         header: head(),
         vote: Some(vote),
+        target_store_id: header(&region.node(target), caller).store_id,
         ..Default::default()
     };
     let refused = client.append_entries(append).await.unwrap_err();
