@@ -228,7 +228,7 @@ fn greeting(greeting: PeerHeartbeat) -> v1::RegionGreeting {
     v1::RegionGreeting {
         last_heard_at: greeting.last_response_at.map(time),
         last_heard_ms: u64::try_from(greeting.silent_for.as_millis()).unwrap_or(u64::MAX),
-        feature_level: answer.map_or(0, |answer| answer.feature_level),
+        feature_level: greeting.feature_level.unwrap_or(0),
         log_index: answer.map_or(0, |answer| answer.log_index),
         clock_offset_ms: answer.map(|answer| answer.clock_offset_ms),
         problem: greeting.problem,

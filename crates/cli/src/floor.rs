@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use kms_diagnosis::{RequiredUpgrade, is_too_old};
 use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
 use kms_proto::floor::{PREVIOUS_RELEASE, is_below_floor, upgrade_step};
-use tonic::Status;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -37,14 +36,10 @@ pub(crate) fn require_release(node: &RegionStatusResponse) -> Result<(), Failure
     }
 }
 
-/// The failure of a call that the node at `url` of `context` has rejected as unimplemented.
-pub(crate) fn unimplemented_call(context: &str, url: &str, status: &Status) -> Failure {
-    let cause = match status.message() {
-        "" => "the node does not know this call",
-        message => message,
-    };
+/// The failure of a call that the node at `url` of `context` does not know.
+pub(crate) fn unknown_call(context: &str, url: &str) -> Failure {
     Failure::UpgradeRequired(format!(
-        "{url}: {cause}. If its release is older than {PREVIOUS_RELEASE}, {}.",
+        "{url}: the node does not know this call. If its release is older than {PREVIOUS_RELEASE}, {}.",
         upgrade_step(context)
     ))
 }

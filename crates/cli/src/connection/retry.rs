@@ -14,7 +14,7 @@ use super::encoded::{EncodedCall, Reply};
 use super::errors::{chain, explain_tls_error, in_chain, is_certificate_error};
 use super::{Channel, Connection, Node, Repeat};
 use crate::failure::Failure;
-use crate::floor::unimplemented_call;
+use crate::floor::unknown_call;
 
 /// How long the first round waits for a node's connection and handshake. It doubles with each round.
 const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -80,8 +80,10 @@ impl Connection {
                     Ok(reply) => return Ok((node, reply)),
                     Err(Attempt::ErrorResponse(status)) => {
                         let failure = call.failure(&status, &node.url);
-                        if failure.is_unimplemented() {
-                            return Err(unimplemented_call(&self.context, &node.url, &status));
+
+                        // A message names another cause, such as the port of another listener.
+                        if failure.is_unimplemented() && status.message().is_empty() {
+                            return Err(unknown_call(&self.context, &node.url));
                         }
                         *may_be_applied |= status.code() != Code::Unavailable && !failure.is_not_served();
 

@@ -159,14 +159,20 @@ fn existing_files_are_never_replaced() {
 fn stopped_nodes_are_skipped_and_old_ones_end_the_run() {
     let mut regions = Regions::new();
     let (_old, old_url) = regions.node("us-east-1", Behaviour::Fail(Code::Unimplemented, ""));
+    let (busy, busy_url) = regions.node("us-east-1", Behaviour::Fail(Code::Unavailable, ""));
     let (_new, new_url) = regions.node("us-east-1", Behaviour::Serve);
     let stopped = Regions::unused_endpoint();
-    regions.context("mixed", "client", &[&stopped, &new_url]);
+    regions.context("mixed", "client", &[&stopped, &busy_url, &new_url]);
     regions.context("old", "client", &[&old_url, &stopped]);
     regions.context("stopped", "client", &[&stopped]);
 
     let mixed = run(&regions, &format!("{ENCRYPT} -c mixed"), input(8_000));
     assert_encrypted(&mixed.stdout, 1..=8_000);
+    let batches = std::collections::BTreeSet::from_iter(busy.calls().into_iter().map(|(_, id, _)| id));
+    assert!(
+        batches.len() <= 4,
+        "later batches start at the node that responded"
+    );
     for (context, status, message) in [
         ("old", 7, "upgrade all nodes of old"),
         ("stopped", 6, "cannot reach"),

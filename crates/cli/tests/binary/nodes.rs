@@ -81,6 +81,8 @@ impl Node {
         }
         match self.behaviour {
             Behaviour::Serve | Behaviour::Stall | Behaviour::Throttle => Ok(Response::new(response)),
+            // A server that lacks a method sends no message.
+            Behaviour::Fail(Code::Unimplemented, "") => Err(Status::unimplemented("")),
             Behaviour::Fail(code, "") => Err(Status::new(code, "injected failure")),
             Behaviour::Fail(code, name) => {
                 let details = ErrorDetails::with_error_info(name, "kms.concord", []);

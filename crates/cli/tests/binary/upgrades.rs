@@ -150,10 +150,12 @@ fn check_restart_asks_the_previous_release_for_its_pairs() {
     let region = Region::new(FLOOR, [FLOOR; 3]);
     region.set_peer(None, false);
 
-    for (feature_level, status, text) in [
-        (FLOOR - 1, 5, upgrade_step(EU).as_str()),
-        (FLOOR, 0, "can be restarted"),
-        (0, 0, "can be restarted"),
+    for (feature_level, has_responded, status, text) in [
+        (FLOOR - 1, true, 5, upgrade_step(EU).as_str()),
+        (FLOOR, true, 0, "can be restarted"),
+        (0, false, 0, "can be restarted"),
+        // The first release responds without a level.
+        (0, true, 5, upgrade_step(EU).as_str()),
     ] {
         *region.nodes[0].pairs.lock().unwrap() = vec![RegionPair {
             identity: Some(RegionIdentity {
@@ -162,6 +164,7 @@ fn check_restart_asks_the_previous_release_for_its_pairs() {
             }),
             greeting: Some(RegionGreeting {
                 feature_level,
+                last_heard_at: has_responded.then(Default::default),
                 ..RegionGreeting::default()
             }),
             ..RegionPair::default()
@@ -200,7 +203,7 @@ fn request_that_an_old_node_would_misread_is_not_sent() {
         "audit search --denied",
         "audit search --on alias/payroll",
         "audit tail",
-        "access-keys create 111122223333 app --existing-user",
+        "access-keys create 111122223333 app --existing-user --secret-out -",
         "disaster give-back eu-west-1 --yes",
         "kmip recover 1 --activate",
         "migrate status",

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use kms_diagnosis::RequiredUpgrade;
-use kms_proto::admin::v1::{ListRegionPairsRequest, PeerHealth, RegionStatusResponse};
+use kms_proto::admin::v1::{ListRegionPairsRequest, PeerHealth, RegionGreeting, RegionStatusResponse};
 use kms_proto::floor::PREVIOUS_RELEASE;
 
 use super::rules::fault;
@@ -70,15 +70,22 @@ async fn peer_levels(
         Err(failure) => return Err(failure),
     };
     for pair in pairs {
-        // The level is 0 until the peer has responded.
         if let (Some(identity), Some(heartbeat)) = (pair.identity, pair.greeting)
-            && heartbeat.feature_level > 0
             && let Some(level) = levels.get_mut(&identity.name)
         {
-            *level = Some(heartbeat.feature_level).max(*level);
+            *level = reported_level(&heartbeat).max(*level);
         }
     }
     Ok(levels)
+}
+
+/// The level is 0 until the peer has responded. It stays 0 for a peer at level 1, which responds without one.
+fn reported_level(heartbeat: &RegionGreeting) -> Option<u32> {
+    let is_running = heartbeat.last_heard_at.is_some() && heartbeat.problem.is_none();
+    match heartbeat.feature_level {
+        0 => is_running.then_some(1),
+        level => Some(level),
+    }
 }
 
 fn refusal(id: u64, upgrades: &[RequiredUpgrade]) -> Failure {
