@@ -19,8 +19,9 @@ MALFORMED = ("MalformedPolicyDocument", "MalformedPolicyDocumentException")
 BEYOND = {
     "CancelKeyDeletion": "KMSInvalidStateException",
     "ImportKeyMaterial": "InvalidImportTokenException",
+    # The replica gets the key's policy, which does not let the caller change it.
+    "ReplicateKey": "MalformedPolicyDocumentException",
     # The tables name regions that the cluster does not have.
-    "ReplicateKey": "UnsupportedOperationException",
     "UpdatePrimaryRegion": "ValidationException",
 }
 

@@ -65,6 +65,6 @@ pub use former_nodes::ADMIN_SOURCE;
 pub use former_trails::FormerTrails;
 pub use line::{Digest, Link, digest_of, link_of};
 pub use opening::TrailError;
-pub use search::{Line, Query, has_all};
+pub use search::{Line, Query};
 pub use trail::{Entry, Options, Record, Trail, TrailStatus, WriteError};
 pub use verify::{Finding, NodeReport, Report, Verifier, trail_name};

@@ -197,7 +197,7 @@ impl Search<'_> {
 }
 
 /// Whether a record matches all the terms.
-pub fn has_all(text: &str, terms: &[Term<'_>]) -> bool {
+fn has_all(text: &str, terms: &[Term<'_>]) -> bool {
     let event: Event<'_> = serde_json::from_str(text).unwrap_or_default();
     terms.iter().all(|term| event.has(*term))
 }

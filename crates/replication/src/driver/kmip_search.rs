@@ -40,15 +40,6 @@ const MALFORMED: &str = "sent a malformed reply";
 pub(super) type Replies = (Vec<KmipReply>, Vec<Option<pb::FetchedKmipObject>>);
 
 impl Handle {
-    /// Whether a peer is known to merge searches, reserve names and forward changes. Before it has responded to this
-    /// node, its stored coverage shows that.
-    pub fn has_kmip_quorum_level(&self, state: &State, peer: &RegionName) -> bool {
-        match self.feature_level(peer) {
-            Some(_) => self.has_responded(peer),
-            None => state.kmip_region(peer).is_some(),
-        }
-    }
-
     /// Adds the matches that only `regions` have to the result of a Locate.
     ///
     /// # Errors

@@ -30,7 +30,10 @@ struct Partners {
 
 impl Partners {
     async fn with_peer_at(level: u32) -> Self {
-        let here = TestRegion::new("us-east-1");
+        Self::start(TestRegion::new("us-east-1"), level).await
+    }
+
+    async fn start(here: Arc<TestRegion>, level: u32) -> Self {
         let peer = TestRegion::at_level("eu-west-1", level);
         here.pin(&peer, &["https://eu"]);
         peer.pin(&here, &["https://us"]);
@@ -182,7 +185,10 @@ async fn aliases_of_a_partner_are_copied() {
 #[tokio::test]
 async fn kmip_search_fails_only_while_the_peer_is_fenced() {
     for level in LEVELS {
-        let partners = Partners::with_peer_at(level).await;
+        // A leader would record that the peer has no objects, and could then search without it.
+        let here = TestRegion::new("us-east-1");
+        here.lead(false);
+        let partners = Partners::start(here, level).await;
         partners.search().await.unwrap();
         partners.assert_used("SearchKmip");
 

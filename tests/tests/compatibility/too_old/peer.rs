@@ -2,9 +2,7 @@
 
 use super::{EAST, UPGRADE_STEP, assert_mentions, expect_upgrade_advice};
 use anyhow::ensure;
-use kms_harness::calls::{
-    SETTLED, any_kms, create_key, describe, encrypt, kmsctl_json, log_lines, replicate,
-};
+use kms_harness::calls::{SETTLED, any_kms, create_key, describe, encrypt, kmsctl_json, replicate};
 use kms_harness::cluster::Cluster;
 use kms_harness::ledger::decrypt;
 use kms_harness::names::NodeName;
@@ -79,8 +77,9 @@ async fn forget_a_region(release: &str, has_council: bool) -> anyhow::Result<()>
         drop(any_kms(&cluster, primary)?.rotate_key_on_demand(request).await);
         wait_for_outbox(&cluster, primary, replica).await?;
     }
-    until("the old region to log the upgrade step", SETTLED, || async {
-        ensure!(!log_lines(&cluster, &NodeName::new(OLD, 1), UPGRADE_STEP)?.is_empty());
+    until("the old region to show the upgrade step", SETTLED, || async {
+        let shown = kmsctl_json(&cluster, OLD, &["replication", "status"])?;
+        ensure!(shown.to_string().contains(UPGRADE_STEP), "{shown}");
         Ok(())
     })
     .await?;
