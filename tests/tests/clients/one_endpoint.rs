@@ -115,6 +115,7 @@ fn ensure_no_failures(fault: &str, outage: &Report, recovery: &Report) -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn applications_and_source_ip_rules_follow_the_balancer() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;

@@ -13,6 +13,7 @@ const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn every_kms_resource_is_created_changed_imported_and_destroyed() -> anyhow::Result<()> {
     let Some(providers) = provider_mirror() else {
         return Ok(());

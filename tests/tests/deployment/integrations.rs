@@ -120,6 +120,7 @@ async fn opentofu_state_is_unreadable_without_the_key() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn seaweedfs_object_is_unreadable_without_the_key() -> anyhow::Result<()> {
     if !is_installed_or_skip("SeaweedFS with SSE-KMS", &["weed"]) {
         return Ok(());

@@ -23,6 +23,7 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn secrets_survive_restart_rotation_and_region_loss() -> anyhow::Result<()> {
     if !(guide::is_installed_or_skip(TOPIC, &[]) && kubernetes::is_installed_or_skip(TOPIC)) {
         return Ok(());

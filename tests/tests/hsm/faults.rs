@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn no_call_fails_while_one_hsm_has_any_fault() -> anyhow::Result<()> {
     let Some(pair) = HsmPair::new() else { return Ok(()) };
     let cluster = Arc::new(start(&pair.config(&[]), &[]));

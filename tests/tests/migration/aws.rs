@@ -209,6 +209,7 @@ async fn clients_read_old_data_and_then_need_no_source() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn large_plan_is_checked_approved_killed_and_repeated() -> anyhow::Result<()> {
     if !is_installed_or_skip("a large plan", &[]) {
         return Ok(());

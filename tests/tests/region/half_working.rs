@@ -223,6 +223,7 @@ async fn followers_serve_when_leader_is_connected_one_way() -> anyhow::Result<()
 /// The leader keeps a quorum, but belongs to no fully connected majority. First its two followers cannot
 /// reach each other, and then only one follower can connect to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn connected_majority_serves_although_leader_has_a_quorum() -> anyhow::Result<()> {
     isolated(async || survives_patterns(5, &["ad,da,ae,ea,bc,cb", "ca,da,ea"]).await).await
 }
@@ -295,6 +296,7 @@ async fn transfer_to_a_lagging_or_dead_voter_is_refused() -> anyhow::Result<()> 
 
 /// The smaller size also stops TLS handshakes. The larger one is the mismatch of jumbo frames.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn leader_that_loses_large_packets_resigns_and_is_reported() -> anyhow::Result<()> {
     isolated(async || {
         let region = FaultyRegion::start("large-packets", 3).await?;
@@ -319,6 +321,7 @@ async fn leader_that_loses_large_packets_resigns_and_is_reported() -> anyhow::Re
 
 /// The only follower could not be elected, so a resignation would stop Encrypt too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn stall_that_no_election_can_end_fails_the_status() -> anyhow::Result<()> {
     isolated(async || {
         let region = FaultyRegion::start("lasting-stall", 3).await?;

@@ -63,12 +63,14 @@ async fn log_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn snapshot_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
     isolated(async || follower_catches_up(36, 600, true).await).await
 }
 
 /// The snapshot takes longer than the ten seconds after which the leader reports its progress.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn add_node_shows_the_progress_of_a_slow_snapshot() -> anyhow::Result<()> {
     isolated(async || {
         let mut cluster = TestCluster::start("slow-new-node", &[US], 1).await?;
@@ -101,6 +103,7 @@ async fn add_node_shows_the_progress_of_a_slow_snapshot() -> anyhow::Result<()> 
 
 /// The backlog fits into one request, which would take longer than its timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn replicas_reach_a_region_behind_a_link_of_800_kbit() -> anyhow::Result<()> {
     isolated(async || {
         let cluster = TestCluster::start("slow-region", &[US, EU], 1).await?;

@@ -59,6 +59,7 @@ async fn serve_dns(socket: UdpSocket) -> anyhow::Result<()> {
 
 /// The holds last an hour here, so a call that meets one fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -80,6 +81,7 @@ async fn balancer_holds_no_connection_in_a_steady_state() -> anyhow::Result<()> 
 
 /// The start-up lasts an hour here, so that the crash is certain to fall within it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn starting_balancer_keeps_a_connection_that_a_crashed_node_refuses() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -166,6 +168,7 @@ async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn maintenance_fails_no_call() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;

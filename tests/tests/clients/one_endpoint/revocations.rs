@@ -151,6 +151,7 @@ async fn blocks_and_disables_hold_in_an_outage_and_after_it() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn outdated_site_gets_no_callers_after_break_glass() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -194,6 +195,7 @@ async fn outdated_site_gets_no_callers_after_break_glass() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn site_is_ready_again_after_breaking_the_glass_too() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -299,6 +301,7 @@ async fn failover_moves_callers_and_the_management_of_linked_keys() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn revocations_hold_after_a_partition_a_freeze_and_a_restore() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::THREE_NODES).await?;

@@ -16,6 +16,7 @@ const BACKLOG: &str = "kms_audit_archive_backlog_records";
 const FAILING: &str = "kms_object_store_failing{purpose=\"audit_archive\"}";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn outage_fails_no_call_and_the_archive_catches_up() -> anyhow::Result<()> {
     let Some(mut s3) = S3Server::start(LABEL).await? else {
         return Ok(());

@@ -29,6 +29,7 @@ const KEY_ID: &str = "CONCORDNODES";
 const SECRET: &str = "secret-of-the-concord-nodes";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn bucket_keeps_backups_through_outages_and_restores_the_region() -> anyhow::Result<()> {
     let options = Options {
         iam_config: json!({ "policies": [{ "name": "concord", "document": policy()? }] }),

@@ -48,6 +48,7 @@ fn client_with(dev: &Dev, id: &str) -> anyhow::Result<Client> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn fixtures_are_valid_on_every_server_with_the_seed() -> anyhow::Result<()> {
     let mut seed = SEED.to_owned();
     for (index, (spec, _, arguments)) in SIGNING_KEYS.iter().enumerate() {

@@ -130,6 +130,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn every_alert_fires_and_healthy_regions_raise_none() -> anyhow::Result<()> {
     let Some(binaries) = binaries() else {
         skipped("alerts", "there is no Prometheus (CONCORD_PROMETHEUS)");

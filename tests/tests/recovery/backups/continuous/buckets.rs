@@ -73,6 +73,7 @@ async fn use_audited_key(scene: &mut Scene) -> anyhow::Result<()> {
 
 /// Every object moves to cold storage while the region is stopped. It needs no operator afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> anyhow::Result<()> {
     let Some((mut scene, proxy, server)) = plan("write-once", 1).await? else {
         return Ok(());
@@ -220,6 +221,7 @@ async fn take_over_and_back(mut first: Scene) -> anyhow::Result<()> {
 
 /// The restarted node examines the store and continues its audit archive before its last objects are listed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn lagging_listings_cause_no_further_backup_and_no_finding() -> anyhow::Result<()> {
     let Some((mut scene, proxy, server)) = plan("lagging", 1).await? else {
         return Ok(());

@@ -98,6 +98,7 @@ async fn rehearsal_repairs_flipped_bits_and_is_shown_to_operators() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn new_keys_wait_while_the_bucket_refuses_reads() -> anyhow::Result<()> {
     let Some((mut scene, proxy, _server)) = in_bucket("write-only").await? else {
         return Ok(());
@@ -144,6 +145,7 @@ async fn inspection_repairs_one_unreadable_object() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_outlasts_throttling_and_ignores_foreign_objects() -> anyhow::Result<()> {
     let Some((mut scene, proxy, server)) = in_bucket("throttled").await? else {
         return Ok(());
@@ -170,6 +172,7 @@ async fn backup_dated_in_the_future_does_not_stop_a_restore() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn seal_is_removed_only_once_a_remaining_one_opens_the_store() -> anyhow::Result<()> {
     let mut scene = Scene::plan("last-seal", 1).await?.start().await?;
     let away = scene.folder.with_extension("away");

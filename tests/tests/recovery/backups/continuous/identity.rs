@@ -36,6 +36,7 @@ fn mount_shared_folder(scene: &Scene) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backups_cannot_be_required_until_the_nodes_share_their_folder() -> anyhow::Result<()> {
     let mut scene = Scene::plan("own-disks", 3).await?;
     configure_mount_points(&scene)?;
