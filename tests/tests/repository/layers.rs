@@ -121,7 +121,7 @@ const ONLY_IN: &[(&str, &[&str])] = &[
     ("cryptoki", &["kms-hsm"]),
 ];
 
-const TEST_PACKAGES: [&str; 3] = ["kms-harness", "kms-test-tools", "kms-tests"];
+const TEST_PACKAGES: [&str; 4] = ["kms-harness", "kms-oracle", "kms-test-tools", "kms-tests"];
 
 /// The package in `tests/dependency-features`.
 const FEATURES_PACKAGE: &str = "kms-dependency-features";
