@@ -88,6 +88,14 @@ fn pending_failback(config: &Config, state: &State) -> Option<String> {
     ))
 }
 
+fn delayed_deletion(state: &State) -> Option<String> {
+    let (key, site) = state.delayed_deletion()?;
+    Some(format!(
+        "the deletion of key {} waits for {site}, which may have cancelled it. Bring that site back, or run `kmsctl council dismiss {site}`",
+        key.key_id
+    ))
+}
+
 /// Returns why a protected account or a witness is not as the node's configuration says.
 pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
     let region = state.region().filter(|region| !region.fenced)?;
@@ -125,7 +133,7 @@ pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
         ));
     }
     let Some(keys) = state.gaps(&partners).remove(&Gap::Conversion) else {
-        return pending_failback(config, state);
+        return pending_failback(config, state).or_else(|| delayed_deletion(state));
     };
     Some(format!(
         "{keys} of its protected accounts' keys are not copied yet"

@@ -11,6 +11,7 @@
 use crate::commands::dispatch::dispatch;
 use crate::commands::kmip::request_dropped_replicas;
 use crate::commands::protection::keep_protected;
+use crate::commands::recovery::settle_rolled_back::remove_repeated_changes;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
 use crate::model::identity::IdentityId;
 use crate::model::key::{Key, KeyName};
@@ -19,6 +20,7 @@ use crate::model::rows::{Answer, Row, RowKey};
 use crate::multi_region::edits::record_edits;
 use crate::multi_region::grants::queue::queue_changed_grants;
 use crate::multi_region::grants::senders::record_former_primaries;
+use crate::multi_region::keys::deletions::restart_waiting_periods;
 use crate::multi_region::keys::kmip::release_confirmed_objects;
 use crate::multi_region::keys::linking::keep_linked;
 use crate::rules::backup::track_waiting_materials;
@@ -154,6 +156,8 @@ impl State {
         keep_linked(self, &proposal.command, &mut changes)?;
         request_dropped_replicas(self, log_index, &mut changes);
         keep_protected(self, log_index, &proposal.command, &mut changes);
+        restart_waiting_periods(self, &mut changes);
+        remove_repeated_changes(self, &mut changes);
         record_former_primaries(self, &mut changes);
         queue_changed_grants(self, &mut changes);
         release_confirmed_objects(self, &mut changes);

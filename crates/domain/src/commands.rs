@@ -17,7 +17,7 @@ mod messages;
 mod multi_region;
 pub(crate) mod protection;
 mod proxy_stores;
-mod recovery;
+pub(crate) mod recovery;
 mod regions;
 mod revocation_lists;
 mod rotation;

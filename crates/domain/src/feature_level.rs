@@ -20,7 +20,7 @@
 //! | 12 | 0.4.0 | Continuous backup, KMIP objects, grants for encapsulation, replicas after a split brain |
 //! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
 //! | 14 | 0.6.0 | Merged revocations, management at a successor, protected grants and imports, retirement |
-//! | 15 | 0.7.0 | A call for each question between regions |
+//! | 15 | 0.7.0 | Merged cancellations, identified deactivations, a call for each question between regions |
 //!
 //! A node serves two levels: [`FEATURE_LEVEL`], and the *floor*, which is the newest level of the previous release
 //! (`OLDEST_SERVED_LEVEL` in `kms-proto`). Below the floor, a node only replays its log and then raises its region.
@@ -199,3 +199,12 @@ pub(crate) const MISSED_FAILBACK_LEVEL: u32 = 14;
 
 /// A claimant that has followed a newer record since its claim ignores the reply that its copy was deleted.
 pub(crate) const OUTDATED_DELETION_REPORTS_LEVEL: u32 = 14;
+
+// Level 15
+
+/// The deletion of a protected key has an id, and all copies merge its cancellation. It completes only once every
+/// holder has answered. A deletion or an EnableKey that does not survive a failover is listed.
+pub const CANCELLATIONS_LEVEL: u32 = 15;
+
+/// Every deactivation of an identity has an id, and a fenced region remembers which ordinary keys it has disabled.
+pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;

@@ -7,6 +7,7 @@
 mod any_shipment;
 pub(crate) mod grants;
 pub(crate) mod identities;
+mod levels;
 mod materials_wanted;
 mod receive_key;
 mod ship_key;

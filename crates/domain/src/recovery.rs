@@ -8,6 +8,7 @@
 pub(crate) mod abandonment;
 pub(crate) mod claims;
 pub(crate) mod entry;
+pub(crate) mod erasures;
 pub(crate) mod failover;
 pub(crate) mod fence;
 pub(crate) mod homes;

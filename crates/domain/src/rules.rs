@@ -3,6 +3,7 @@
 pub(crate) mod aliases;
 pub(crate) mod backup;
 pub mod events;
+pub(crate) mod fenced_disables;
 pub mod iam;
 pub(crate) mod identities;
 pub(crate) mod keys;

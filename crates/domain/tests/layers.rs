@@ -36,6 +36,7 @@ const RECOVERY_USERS: &[&str] = &[
     "commands/messages",
     "commands/recovery",
     "commands/council",
+    "commands/regions/pair_region",
     "commands/regions/pulse",
     "rule_tables",
 ];

@@ -6,6 +6,7 @@
 //! | `CONCORD_SIM_SEED` | Runs this seed alone | |
 //! | `CONCORD_SIM_TRACE` | Number of last steps to print when a run fails | 80 with one seed, else 0 |
 //! | `CONCORD_SIM_LATE` | Messages that `every_order` may delay, lose or repeat | 1 |
+//! | `CONCORD_SIM_EVENTS` | Length of the histories in `every_history` | 4 |
 //! | `CONCORD_LONG` | `yes` adds restore, abandon and delete to `every_order`, and more large runs | |
 //! | `CONCORD_SIM_LEVEL` | Treats this feature level as the newest | `FEATURE_LEVEL` |
 //! | `CONCORD_SIM_LOGS` | Directory for the logs of all runs; see [`crate::replay`] | |
@@ -46,6 +47,11 @@ pub(crate) fn trace_lines_max() -> usize {
 /// How many messages may be late, lost or repeated in one order of events.
 pub(crate) fn late_messages_max() -> usize {
     number("CONCORD_SIM_LATE").unwrap_or(1)
+}
+
+/// The most events in one history.
+pub(crate) fn history_events_max() -> usize {
+    number("CONCORD_SIM_EVENTS").unwrap_or(4)
 }
 
 /// Whether the tests run in their long form.

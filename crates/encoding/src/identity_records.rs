@@ -123,7 +123,7 @@ macro_rules! home_rows {
 every_home_row!(home_rows);
 
 messages! {
-    AccountRecord => AccountRecord { id, name, status, creation_date, revision };
+    AccountRecord => AccountRecord { id, name, status, creation_date, revision, deactivations };
 }
 
 impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
@@ -144,6 +144,7 @@ impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
             secret,
             user: self.user.to_field(),
             creator: self.creator.to_field(),
+            deactivations: self.deactivations.to_field(),
         }
     }
 
@@ -161,6 +162,7 @@ impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
             secret: secret.map(M::from_carried).transpose()?,
             user: Field::from_field(message.user, name)?,
             creator: Field::from_field(message.creator, name)?,
+            deactivations: Field::from_field(message.deactivations, name)?,
         })
     }
 }
@@ -218,6 +220,7 @@ impl Wire for IdentityReceipt {
             || message.returned.is_some()
             || message.grant.is_some()
             || message.complete
+            || !message.cancelled.is_empty()
             || !message.materials_held.is_empty();
         let identity = match message.identity {
             Some(identity) if !has_key_fields => identity,

@@ -24,7 +24,7 @@ messages! {
         primary_incarnation, import, excluded, lost_home, lost_copies, abandoned, linked, kmip, is_adopted,
         history,
     } renamed { takeovers => taken };
-    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant, former_primaries };
+    Link => Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant, former_primaries, scheduled_by, cancelled };
     SharedDisable => SharedDisable { region, at };
     Linked => Linked { policy, tags, aliases, enabled, disables, protected };
     Takeover => Taken { stamp, rotation, on_demand_count };
@@ -247,6 +247,7 @@ impl Wire for Receipt {
             identity: None,
             grant: None,
             returned: self.returned.to_field(),
+            cancelled: self.cancelled.to_field(),
         }
     }
 
@@ -263,6 +264,7 @@ impl Wire for Receipt {
             outcome: Field::from_field(message.outcome, "outcome of a receipt")?,
             complete: message.complete,
             returned: Field::from_field(message.returned, name)?,
+            cancelled: Field::from_field(message.cancelled, name)?,
         })
     }
 }

@@ -42,7 +42,7 @@ messages! {
     RevocationList => RevocationListRow { id, der };
     PeerAlias => PeerAliasRow { region, account, alias, key_id };
     ProtectedAccount => ProtectedAccountRow { account, partners };
-    ProtectedSettings => ProtectedSettings { owner, description, deletion };
+    ProtectedSettings => ProtectedSettings { owner, description, deletion, scheduled_by };
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,
@@ -81,7 +81,7 @@ messages! {
     Imported => Imported { commitment, expires, description, imported_in };
     Alias => AliasRow { account, alias, key_id, creation_date, last_updated_date, revision };
     Tombstone => TombstoneRow {
-        key, incarnation, stamp, deleted_at, abandoned, proofs, earlier,
+        key, incarnation, stamp, deleted_at, abandoned, proofs, earlier, deleted_by,
     } renamed { report_to => tell };
     Refusal => Refusal { reason, count, retry_after };
     Answer => AnswerRow { principal, operation, request_id, parameters_hash, reply, remembered_at, sequence };
@@ -90,7 +90,7 @@ messages! {
     };
     UsedFor => UsedFor { request_sha256, material_id };
     KeyUsageRow => KeyUsageRow { key, operation, at, request_id };
-    Account => AccountRow { id, name, status, creation_date, home, revision };
+    Account => AccountRow { id, name, status, creation_date, home, revision, deactivations, disputes };
     IamResource => IamResourceRow {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
@@ -106,7 +106,7 @@ messages! {
     };
     GrantPrincipal => GrantPrincipal { arn, id };
     GrantConstraint => GrantConstraint { is_subset, context };
-    AccessKey => AccessKeyRow { id, principal, status, creation_date, home, revision, secret, user, creator };
+    AccessKey => AccessKeyRow { id, principal, status, creation_date, home, revision, secret, user, creator, deactivations, disputes };
     Creator => AccessKeyCreator { principal, access_key };
 }
 

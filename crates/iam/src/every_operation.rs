@@ -144,6 +144,8 @@ impl Account<'_> {
             }),
             user: Some(id(IamKind::User)),
             creator: None,
+            deactivations: Vec::new(),
+            disputes: Vec::new(),
         };
         let group = row(IamKind::Group, self.of_group);
         let role = row(IamKind::Role, self.of_role);

@@ -135,6 +135,8 @@ fn access_key_secret_unwraps_only_in_its_own_row() {
         secret,
         user: None,
         creator: None,
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
     };
     let user = "arn:aws:iam::111122223333:user/app";
     let (account, id) = (key().account, AccessKeyId::from_random([1; 10]));

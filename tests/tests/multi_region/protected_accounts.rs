@@ -5,6 +5,7 @@ mod credentials;
 mod dismissal;
 mod disputes;
 mod grants;
+mod histories;
 mod imports;
 mod sites;
 mod successor;

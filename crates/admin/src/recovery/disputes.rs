@@ -105,7 +105,8 @@ impl fmt::Display for Marker {
                 write!(f, "{name}")
             }
             RecordId::Identity(IdentityId::IamResource(id)) => write!(f, "{id}"),
-            RecordId::Identity(other) => write!(f, "{other}"),
+            RecordId::Identity(IdentityId::Account(id)) => write!(f, "{id}"),
+            RecordId::Identity(IdentityId::AccessKey(id)) => write!(f, "{id}"),
         }
     }
 }
@@ -114,10 +115,14 @@ impl FromStr for Marker {
     type Err = Malformed;
 
     fn from_str(text: &str) -> Result<Self, Malformed> {
-        Ok(Self(match text.parse::<KeyName>() {
-            Ok(name) => name.into(),
-            Err(_) => IdentityId::IamResource(text.parse()?).into(),
-        }))
+        if let Ok(name) = text.parse::<KeyName>() {
+            return Ok(Self(name.into()));
+        }
+
+        let id = (text.parse().map(IdentityId::IamResource))
+            .or_else(|_| text.parse().map(IdentityId::Account))
+            .or_else(|_| text.parse().map(IdentityId::AccessKey))?;
+        Ok(Self(id.into()))
     }
 }
 
@@ -135,13 +140,12 @@ fn find_record(state: &State, arn: &str) -> Option<RecordId> {
     }
 
     // Both sides of a failover can have created the same name, so the index of names is not enough.
-    state.disputed_records(None).find(|record| match record {
-        RecordId::Identity(IdentityId::IamResource(id)) => iam_arn(state, *id) == arn,
-        _ => false,
-    })
+    let has_arn = |record: &RecordId| Resource::of(state, *record).is_some_and(|found| found.arn == arn);
+    let mut records = state.disputed_records(None);
+    records.find(|record| matches!(record, RecordId::Identity(_)) && has_arn(record))
 }
 
-/// The key, KMIP object or IAM resource to which disputes belong.
+/// The key, KMIP object or identity to which disputes belong.
 struct Resource {
     arn: String,
     account: AccountId,
@@ -159,10 +163,23 @@ impl Resource {
                 managing_region: row.home.clone(),
                 settings: row.settings(),
             }),
-            RecordId::Identity(_)
-            | RecordId::EndedGrants(..)
-            | RecordId::Grant(..)
-            | RecordId::RemainingGrants(..) => None,
+            RecordId::Identity(IdentityId::Account(id)) => {
+                Some(Self::inactive(id, "root", &state.account(id)?.home))
+            }
+            RecordId::Identity(IdentityId::AccessKey(id)) => state
+                .access_key(&id)
+                .map(|row| Self::inactive(row.principal.account(), &format!("access-key/{id}"), &row.home)),
+            RecordId::EndedGrants(..) | RecordId::Grant(..) | RecordId::RemainingGrants(..) => None,
+        }
+    }
+
+    /// An account or an access key. Its only dispute is whether it should be active.
+    fn inactive(account: AccountId, resource: &str, home: &RegionName) -> Self {
+        Self {
+            arn: format!("arn:aws:iam::{account}:{resource}"),
+            account,
+            managing_region: home.clone(),
+            settings: Settings::from([(Setting::Status, Value::Text("inactive".to_owned()))]),
         }
     }
 

@@ -6,7 +6,6 @@ use crate::convert::time;
 use crate::identities::{Page, parse_field};
 use kms_domain::model::command::SettleAside;
 use kms_domain::model::key::KeyName;
-use kms_domain::model::multi_region::Linked;
 use kms_domain::model::recovery::RolledBackChanges;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, State};
@@ -75,13 +74,8 @@ fn describe_changes(state: &State, changes: &RolledBackChanges) -> v1::UndoneCha
             0
         }
     });
-    let now = state.key(&changes.key).and_then(|key| Linked::of(key));
-    let settings: Vec<_> = changes
-        .settings
-        .iter()
-        .flat_map(|own| own.differences(now.as_deref()))
-        .chain(changes.has_late_grants.then_some("new grants"))
-        .collect();
+    let mut settings = state.rolled_back_settings(changes);
+    settings.extend(changes.has_late_grants.then_some("new grants"));
     v1::UndoneChanges {
         policy: match &changes.settings {
             Some(own) if settings.contains(&"policy") => Some(own.policy.clone()),

@@ -140,7 +140,7 @@ pub(super) fn split_brain(topology: &Topology<'_>, region: &Region<'_>) -> Optio
 fn lost_revocations(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let items = positive_count(region, |health| Some(health.lost_revocations))?;
     let summary = format!(
-        "{} was restored, and its list of lost revocations has {}.",
+        "After a restore or a failover, {} has a list of lost revocations with {}.",
         region.name,
         count(items, "item")
     );
@@ -349,7 +349,7 @@ fn settings_disputed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
         plural(resources, "has", "have")
     );
     let problem = Problem::failing(ProblemKind::SettingsDisputed, region, summary)
-        .effect("Calls fail unless both versions of a disputed policy allow them.")
+        .effect("Calls fail unless both versions of a disputed policy or status allow them.")
         .advice("Choose with `kmsctl disaster adopt` or `kmsctl disaster discard`, or set the values again.")
         .run(
             "compare the values",

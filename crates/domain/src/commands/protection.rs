@@ -10,6 +10,7 @@ use crate::model::key::Key;
 use crate::model::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
 use crate::model::rows::Region;
 use crate::model::setting::{Setting, Value};
+use crate::multi_region::keys::deletions::{deletion_id, identify_deletion};
 use crate::multi_region::keys::protection::{
     can_hold, convert, convert_as_restored, has_outdated_failback, is_unwanted, may_have_copies,
     missing_copies, update_failback,
@@ -86,8 +87,12 @@ pub(crate) fn protect_keys(state: &State, command: &ProtectKeys) -> Outcome {
 
     let mut changes = Changes::none();
     let keys = command.keys.iter().filter_map(|name| state.key(name));
-    for held in keys.filter(|key| state.needs_protection_step(key)) {
-        if may_have_copies(state, held) {
+    for held in keys.filter(|key| state.needs_protection_step(key) || state.lacks_deletion_id(key)) {
+        if !state.needs_protection_step(held) {
+            let mut key = Key::clone(held);
+            identify_deletion(state, &mut key, deletion_id(state, held));
+            shared_change(state, &mut changes, key);
+        } else if may_have_copies(state, held) {
             convert_as_restored(state, region, held, None, &mut changes);
         } else if state.is_convertible(held) {
             changes.put(Row::Key(Arc::new(convert(state, region, held))));
@@ -178,7 +183,7 @@ pub(crate) fn keep_protected(state: &State, log_index: u64, command: &Command, c
 }
 
 impl State {
-    /// Whether [`Command::ProtectKeys`] would change the key.
+    /// Whether [`Command::ProtectKeys`] would change the key, other than because it [lacks a deletion id](Self::lacks_deletion_id).
     pub fn needs_protection_step(&self, key: &Key) -> bool {
         let is_due = match key.link().filter(|link| link.owner.is_some()) {
             None => self.awaits_conversion(key),

@@ -12,5 +12,5 @@ pub(super) mod restore_blocks;
 pub(super) mod settle_disputes;
 pub(super) mod settle_loss;
 pub(super) mod settle_lost_revocation;
-pub(super) mod settle_rolled_back;
+pub(crate) mod settle_rolled_back;
 pub(super) mod take_homes;

@@ -10,6 +10,7 @@ use crate::model::multi_region::{
 };
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::addresses::address_problem;
+use crate::multi_region::identities::deactivations::DEACTIVATIONS_MAX;
 use crate::multi_region::identities::home_row::{ShipmentKind, check_row, refused, shipment_kind};
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
 use crate::recovery::homes::check_report;
@@ -186,6 +187,9 @@ pub(crate) fn check_identity_record<M>(
     );
     if let Some(problem) = addressed {
         return Err(refused(problem));
+    }
+    if shipment.record.deactivations().len() > DEACTIVATIONS_MAX {
+        return Err(refused("the record lists too many deactivations"));
     }
     if let Some(home) = &shipment.lost_home {
         return check_report(state, region, shipment, home);

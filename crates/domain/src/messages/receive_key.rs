@@ -5,11 +5,12 @@ use crate::State;
 use crate::model::history::Version;
 use crate::model::key::{KeyName, WrappedMaterial};
 use crate::model::multi_region::{
-    AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedRecord,
-    Shipment, ShipmentBody,
+    AcceptOutcome, HandoverProof, MaterialInRecord, Possession, Receipt, ReplicaCreation, SharedDisable,
+    SharedRecord, Shipment, ShipmentBody,
 };
 use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
+use crate::multi_region::keys::deletions::has_cancelled;
 use crate::multi_region::keys::epoch_chain::{former_signer_of, signer_of};
 use crate::multi_region::keys::examine::examine;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
@@ -152,6 +153,7 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
         },
         complete: copy.is_some_and(|copy| !copy.creating),
         returned: returned_settings(state, shipment, &outcome),
+        cancelled: returned_cancellations(state, shipment),
         outcome,
     }
 }
@@ -170,6 +172,17 @@ fn returned_settings<M>(
     let key = state.key(&shipment.key).filter(|key| key.shares_settings())?;
     let is_ahead = key.history()?.is_ahead_of(record.history.as_ref()?);
     is_ahead.then(|| Box::new(key.version()))
+}
+
+/// The cancellations of a copy that has cancelled the deletion in the shipped record.
+fn returned_cancellations<M>(state: &State, shipment: &Shipment<M>) -> Vec<SharedDisable> {
+    let link = state.key(&shipment.key).and_then(|key| key.link());
+    match (&shipment.body, link) {
+        (ShipmentBody::Record { record, .. }, Some(link)) if has_cancelled(link, record.deletion_id()) => {
+            link.cancelled.clone()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The longest suffix of `proofs` whose signatures verify under the keys of paired regions or former members.

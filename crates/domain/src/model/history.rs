@@ -96,7 +96,7 @@ pub struct Version {
 /// An operator's decision about the disputes of one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleDisputes {
-    /// The key or IAM resource.
+    /// The key or identity.
     pub record: RecordId,
     /// The setting, or `None` for all disputed settings of the row.
     pub setting: Option<Setting>,
@@ -249,7 +249,7 @@ impl History {
         }
     }
 
-    /// Whether the history is small enough to be stored and shipped.
+    /// Whether the history is small enough to be stored and shipped, and has only settings that a row with a history has.
     pub(crate) fn is_within_limits(&self) -> bool {
         const ENTRY_BYTES: usize = 64;
 
@@ -264,6 +264,10 @@ impl History {
         };
         let entries = self.known.len() + self.last_edits.len() + self.dropped.len() + self.disputes.len();
         entries * ENTRY_BYTES + self.disputes.iter().map(text_bytes).sum::<usize>() <= HISTORY_BYTES_MAX
+            && self
+                .disputes
+                .iter()
+                .all(|dispute| dispute.setting != Setting::Status)
     }
 }
 

@@ -4,6 +4,7 @@
 //! authenticates requests from that copy without contacting the home region. A deleted identity keeps its
 //! row, without a secret, so that a delayed record cannot restore it.
 
+use crate::model::history::{Dispute, Edit};
 use crate::model::iam::IamResource;
 use crate::model::key::WrappedMaterial;
 use crate::vocabulary::{AccessKeyId, AccountId, IamId, Principal, RegionName, Timestamp};
@@ -23,6 +24,10 @@ pub struct Account {
     pub home: RegionName,
     /// The revision, which increases with every change.
     pub revision: u64,
+    /// The deactivations that the row has seen. While the account is disabled, the last one is the cause.
+    pub deactivations: Vec<Edit>,
+    /// A lost region's activation that waits for a decision. Only the home region has it.
+    pub disputes: Vec<Dispute>,
 }
 
 /// Whether an account's principals may make requests.
@@ -59,6 +64,10 @@ pub struct AccessKey {
     /// The creator. `None` if the access key was created, or received, below
     /// `KEPT_REVOCATIONS_LEVEL`.
     pub creator: Option<Creator>,
+    /// See [`Account::deactivations`].
+    pub deactivations: Vec<Edit>,
+    /// See [`Account::disputes`].
+    pub disputes: Vec<Dispute>,
 }
 
 /// The caller who created an access key, and so has seen its secret.

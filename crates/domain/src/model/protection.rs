@@ -2,6 +2,7 @@
 
 use super::command::CreateKey;
 use super::key::{Alias, Deletion, Key, KeyName, Material};
+use super::multi_region::SharedDisable;
 use super::peer_aliases::PeerAlias;
 use crate::vocabulary::{AccountId, AliasName, KeyOrigin, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -25,6 +26,8 @@ pub struct ProtectedSettings {
     pub description: String,
     /// The scheduled deletion, without its deadline in log time.
     pub deletion: Option<Deletion>,
+    /// The id of that deletion. Empty if the sender's or the receiver's feature level has no such ids.
+    pub scheduled_by: Vec<SharedDisable>,
 }
 
 /// Brings keys in line with their [`ProtectedAccount`].

@@ -49,6 +49,8 @@ pub enum Setting {
     Alias(AliasName),
     /// The state of a KMIP object, with its dates.
     KmipState,
+    /// Whether an account or an access key is active.
+    Status,
 }
 
 /// The value of a setting.
@@ -117,6 +119,7 @@ impl fmt::Display for Setting {
             Self::Tag(key) => write!(f, "tag:{key}"),
             Self::Alias(alias) => write!(f, "{alias}"),
             Self::KmipState => f.write_str("kmip-state"),
+            Self::Status => f.write_str("status"),
         }
     }
 }
@@ -135,6 +138,7 @@ impl FromStr for Setting {
             ("name", _) => Self::Name,
             ("description", _) => Self::Description,
             ("kmip-state", _) => Self::KmipState,
+            ("status", _) => Self::Status,
             (_, Some(("inline-policy", name))) => Self::InlinePolicy(name.to_owned()),
             (_, Some(("attached-policy", id))) => Self::AttachedPolicy(id.parse()?),
             (_, Some(("group", id))) => Self::Group(id.parse()?),

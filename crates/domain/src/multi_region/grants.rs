@@ -11,11 +11,12 @@
 pub(crate) mod queue;
 pub(crate) mod senders;
 
-use crate::feature_level::SHARED_GRANTS_LEVEL;
+use crate::feature_level::{IDENTIFIED_STATUS_LEVEL, SHARED_GRANTS_LEVEL};
 use crate::limits::{ENDED_RANGES_PER_KEY_MAX, GRANTS_PER_KEY_MAX};
 use crate::model::grant::EndedGrants;
 use crate::model::key::Key;
 use crate::model::rows::{Row, RowKey};
+use crate::multi_region::keys::protection::may_have_copies;
 use crate::vocabulary::GrantId;
 use crate::{Changes, State};
 use std::sync::Arc;
@@ -31,13 +32,15 @@ pub(crate) fn has_shared_grants(state: &State, key: &Key) -> bool {
 /// Whether the end of a grant leaves a tombstone, because the key has copies or is about to be converted.
 ///
 /// The keys of a protected account are converted in the background. A restored region may also have converted any key
-/// after its backup, and learns of that only while it is fenced.
+/// after its backup. It learns of that while it is fenced, or when a partner is restored with an old copy.
 pub(crate) fn needs_tombstone(state: &State, key: &Key) -> bool {
     if !state.is_convertible(key) {
         return has_shared_grants(state, key);
     }
 
-    let may_be_converted = state.is_protected(key.name.account) || state.check_fence().is_err();
+    let may_be_converted = state.is_protected(key.name.account)
+        || state.check_fence().is_err()
+        || (may_have_copies(state, key) && state.has_level(IDENTIFIED_STATUS_LEVEL));
     may_be_converted
         && state.has_level(SHARED_GRANTS_LEVEL)
         && state.ended_range_count(&key.name) < UNCONVERTED_RANGES_PER_KEY_MAX

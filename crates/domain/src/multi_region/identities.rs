@@ -4,6 +4,7 @@
 //! account: otherwise a compromised region could create credentials for any account.
 
 mod accounts;
+pub(crate) mod deactivations;
 pub(crate) mod follow;
 pub(crate) mod home_row;
 mod iam;

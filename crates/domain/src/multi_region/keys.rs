@@ -5,6 +5,7 @@
 //! in `follow` or `handover`. The primary applies the receipt in `receipts`.
 
 pub(crate) mod confirmation;
+pub(crate) mod deletions;
 pub(crate) mod describe;
 pub(crate) mod disables;
 pub(crate) mod epoch_chain;

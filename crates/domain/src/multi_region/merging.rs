@@ -147,7 +147,9 @@ impl Merge<'_> {
                 }
             }
             Setting::Device(..) | Setting::ClientId(_) if is_removal => Verdict::Take,
-            Setting::Device(..) | Setting::ClientId(_) | Setting::Name => Verdict::Dispute(Waiting),
+            Setting::Device(..) | Setting::ClientId(_) | Setting::Name | Setting::Status => {
+                Verdict::Dispute(Waiting)
+            }
             Setting::Tag(_) | Setting::Alias(_) if have_both_changed => Verdict::Dispute(Waiting),
             Setting::Tag(_) | Setting::Alias(_) if is_removal => Verdict::Take,
             Setting::Alias(alias) if (self.is_alias_contested)(alias) => Verdict::Dispute(Waiting),

@@ -4,6 +4,7 @@
 //! the region returns after all, it receives a notice and schedules its copy for deletion. The waiting period
 //! lets the key's owner object. The same notice informs council members that a key was deleted everywhere.
 
+use super::erasures::{concerns_ordinary_key, is_relayed, list_lost_deletion, reported_cause};
 use crate::feature_level::{FORGOTTEN_ACTIONS_LEVEL, SINGLE_TAKEOVER_LEVEL};
 use crate::limits::PENDING_WINDOW_DAYS_DEFAULT;
 use crate::model::key::{Deletion, Key, KeyName};
@@ -44,6 +45,7 @@ pub(crate) fn abandonment_for<S>(state: &State, peer: &RegionName, key: &KeyName
     };
     let disables = match state.key(key).and_then(|held| held.link()) {
         Some(link) if link.owner.is_some() && state.shares_grants_with(peer) => link.disables.clone(),
+        None if *incarnation == Incarnation::ALL => state.tombstone(key)?.deleted_by.clone(),
         _ => Vec::new(),
     };
 
@@ -131,7 +133,15 @@ pub(crate) fn accept_abandonment(
             return refused(format!("{from} is not known here as the key's primary region"));
         }
         NoticeRule::PrimaryHere => return refused("this copy is the primary"),
-        NoticeRule::NoCopy => write_tombstone(state, key, notice, changes),
+        NoticeRule::NoCopy => {
+            if let Some(held) = state
+                .key(key)
+                .filter(|held| concerns_ordinary_key(state, held, notice))
+            {
+                list_lost_deletion(state, from, held, changes);
+            }
+            write_tombstone(state, key, notice, changes);
+        }
         NoticeRule::OtherIncarnation => {}
         NoticeRule::HandoverWasTaken(held, offered) => {
             let mut key = held.clone();
@@ -203,6 +213,7 @@ fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: 
             abandoned: before.map(|before| before.abandoned.clone()).unwrap_or_default(),
             proofs: before.map(|before| before.proofs.clone()).unwrap_or_default(),
             earlier: Vec::new(),
+            deleted_by: reported_cause(state, notice),
         },
     };
     put_tombstone(state, changes, tombstone);
@@ -211,7 +222,7 @@ fn write_tombstone(state: &State, key: &KeyName, notice: &Abandonment, changes: 
 named_rules! {
     /// How a region applies the receipt for a pending notice.
     pub(crate) enum NoticeReceiptRule {
-        /// The peer replied `Gone`. Remove the notice.
+        /// The peer replied `Gone`, or the notice only relays another region's deletion. Remove the notice.
         Acknowledged,
         /// The peer refused a notice that a multi-Region key was deleted. Remove the notice: a region whose version does
         /// not support it has no copy that would survive.
@@ -223,9 +234,10 @@ named_rules! {
     }
 }
 
-fn classify_notice_receipt(receipt: &Receipt) -> NoticeReceiptRule {
+fn classify_notice_receipt(state: &State, receipt: &Receipt) -> NoticeReceiptRule {
     match &receipt.outcome {
         AcceptOutcome::Gone { .. } => NoticeReceiptRule::Acknowledged,
+        _ if is_relayed(state, receipt) => NoticeReceiptRule::Acknowledged,
         AcceptOutcome::Refused { .. }
             if receipt.incarnation == Incarnation::ALL && receipt.key.key_id.is_multi_region() =>
         {
@@ -238,7 +250,7 @@ fn classify_notice_receipt(receipt: &Receipt) -> NoticeReceiptRule {
 
 /// Applies the receipt for a pending notice, as its [`NoticeReceiptRule`] prescribes.
 pub(crate) fn apply_notice_receipt(state: &State, receipt: &Receipt, changes: &mut Changes) {
-    let rule = classify_notice_receipt(receipt);
+    let rule = classify_notice_receipt(state, receipt);
     rule.mark_reached();
     let reason = match rule {
         NoticeReceiptRule::Acknowledged | NoticeReceiptRule::DeletionNoticeRefused => {

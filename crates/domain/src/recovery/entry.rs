@@ -1,6 +1,7 @@
 //! The only call from ordinary replication into recovery.
 
-use super::rolled_back::save_rolled_back_changes;
+use super::erasures::list_missed_destruction;
+use super::rolled_back::{save_dropped_calls, save_rolled_back_changes};
 use crate::feature_level::{FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL};
 use crate::model::key::Key;
 use crate::model::rows::RowKey;
@@ -25,6 +26,8 @@ pub(crate) fn on_record_followed(
     if let Some(previous) = state.key(&key.name) {
         save_rolled_back_changes(state, changes, previous, view.record);
     }
+    save_dropped_calls(state, changes, key, view.record);
+    list_missed_destruction(state, changes, key, view.record);
 
     let Some(copy) = &mut key.multi_region else {
         return false;

@@ -90,7 +90,7 @@ where
     if replaces(state, &**held, &reported) {
         return;
     }
-    let merged = T::clone(held).with_stricter_status(&reported);
+    let merged = T::clone(held).with_report(state, &reported);
     if merged != **held {
         let revision = held.revision().saturating_add(1);
         let home = held.home().clone();
@@ -106,7 +106,7 @@ macro_rules! take_homes {
                 $(IdentityId::$kind(id) => {
                     let row = state.$rows.get(&id);
                     if let Some(row) = row.filter(|row| state.needs_takeover_revision(&***row)) {
-                        change_home_row(state, changes, $kind::clone(row));
+                        change_home_row(state, changes, $kind::clone(row).with_identified_status(state));
                     }
                 })+
             }

@@ -13,6 +13,7 @@ pub(crate) mod remedy;
 
 use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::lost_revocations::{LostRevocation, Revocation};
+use crate::rules::fenced_disables::next_id;
 use crate::state::rows_after;
 use crate::vocabulary::IamKind;
 use crate::{Changes, Row, RowKey, State};
@@ -37,6 +38,18 @@ impl State {
     /// The lost revocation with this number, whether or not it is outstanding.
     pub fn lost_revocation(&self, id: u64) -> Option<&Revocation> {
         self.lost_revocations.get(&id).map(|row| &row.revocation)
+    }
+
+    /// Adds a revocation that a peer has reported since the restore, unless the list has it or is full.
+    pub(crate) fn add_lost_revocation(&self, changes: &mut Changes, revocation: Revocation) {
+        let is_listed = self
+            .lost_revocations
+            .values()
+            .any(|row| row.revocation == revocation);
+        if !is_listed && self.lost_revocations.len() < LOST_REVOCATIONS_MAX {
+            let id = next_id(self);
+            changes.put(Row::LostRevocation(Arc::new(LostRevocation { id, revocation })));
+        }
     }
 
     /// Adds revocations to a state that has just been restored, and numbers them together with those of

@@ -2,7 +2,9 @@
 //! that it has deleted the key or holds every used material. A key that the owner merely lacks is given back to it.
 //! After the owner's dismissal, its successor takes its place. Its notices may arrive after the owner was recreated.
 
-use crate::feature_level::{KEPT_REVOCATIONS_LEVEL, MANAGEMENT_LEVEL};
+use super::erasures::{merge_missed_erasure, reported_cause};
+use super::rolled_back::keep_dropped_calls;
+use crate::feature_level::{CANCELLATIONS_LEVEL, KEPT_REVOCATIONS_LEVEL, MANAGEMENT_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::{AcceptOutcome, MultiRegion, Tombstone};
 use crate::model::recovery::Abandonment;
@@ -25,6 +27,7 @@ pub(crate) fn accept_release(
     changes: &mut Changes,
 ) -> AcceptOutcome {
     if is_overtaken(state, from, held, notice) {
+        *changes = merge_missed_erasure(state, from, held, notice);
         return AcceptOutcome::Gone {
             incarnation: notice.incarnation,
         };
@@ -55,6 +58,9 @@ pub(crate) fn accept_release(
         {
             return refused(reason);
         }
+        if notice.incarnation != Incarnation::ALL {
+            keep_dropped_calls(state, changes, from, &held.name);
+        }
         erase(state, held, Some(notice), changes);
     }
     AcceptOutcome::Gone {
@@ -73,6 +79,8 @@ fn reason_to_keep(
     let has_unknown_disable = held
         .link()
         .is_some_and(|link| link.is_disable_pending && lacks_any(state, &notice.disables, &link.disables));
+    let has_yet_to_rejoin =
+        state.is_orphan(copy) && state.is_council_member() && state.has_level(CANCELLATIONS_LEVEL);
 
     if used_materials(state, held).any(|id| !notice.materials.contains(&id)) {
         Some("this region has key material that the owner must receive first")
@@ -85,6 +93,8 @@ fn reason_to_keep(
             "this region has disabled the key, which the owner must learn of first; \
              both regions need feature level 14, and must list each other in [stand_in]",
         )
+    } else if has_yet_to_rejoin {
+        Some("this region's copy has not rejoined since a failover or a restore, and may have newer changes")
     } else {
         None
     }
@@ -136,6 +146,9 @@ pub(super) fn erase(state: &State, held: &Key, notice: Option<&Abandonment>, cha
         abandoned: BTreeMap::new(),
         proofs: notice.map(|notice| notice.proofs.clone()).unwrap_or_default(),
         earlier: vec![copy.incarnation],
+        deleted_by: notice
+            .map(|notice| reported_cause(state, notice))
+            .unwrap_or_default(),
     };
     put_tombstone(state, changes, tombstone);
 }

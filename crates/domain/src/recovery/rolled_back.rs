@@ -5,15 +5,23 @@
 //! later changes are saved. Generated key materials are never rolled back, because the new primary receives
 //! them.
 
-use crate::feature_level::ROLLED_BACK_CHANGES_LEVEL;
-use crate::model::key::{Key, KeyName};
-use crate::model::multi_region::{Linked, MultiRegion, Role, SharedRecord};
+use crate::feature_level::{CANCELLATIONS_LEVEL, ROLLED_BACK_CHANGES_LEVEL};
+use crate::limits::PENDING_WINDOW_DAYS_DEFAULT;
+use crate::model::key::{Deletion, Key, KeyName};
+use crate::model::lost_revocations::Revocation;
+use crate::model::multi_region::{Linked, MultiRegion, Role, SharedDisable, SharedRecord};
 use crate::model::recovery::rolled_back::TAKEOVERS_MAX;
 use crate::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
-use crate::model::rows::Row;
-use crate::vocabulary::MaterialId;
+use crate::model::rows::{Row, RowKey};
+use crate::multi_region::keys::deletions::{deletion_id, has_cancelled};
+use crate::multi_region::keys::disables::covers;
+use crate::multi_region::keys::protection::unnoticed_deletion;
+use crate::vocabulary::{MaterialId, RegionName};
 use crate::{Changes, State};
 use std::sync::Arc;
+
+const ENABLED_STATE: &str = "enabled state";
+const SCHEDULED_DELETION: &str = "scheduled deletion";
 
 impl State {
     /// The rolled-back changes that are not in force again by now, in order of key name.
@@ -37,7 +45,15 @@ impl State {
 
     /// The part of `rolled_back` that differs from the key's current state. `None` if nothing does.
     pub(crate) fn not_in_force(&self, rolled_back: &RolledBackChanges) -> Option<RolledBackChanges> {
-        let key = self.key(&rolled_back.key)?;
+        self.not_in_force_for(self.key(&rolled_back.key)?, rolled_back)
+    }
+
+    /// The part of `rolled_back` that differs from `key`.
+    pub(crate) fn not_in_force_for(
+        &self,
+        key: &Key,
+        rolled_back: &RolledBackChanges,
+    ) -> Option<RolledBackChanges> {
         let copy = key.multi_region.as_deref()?;
         let mut left = rolled_back.clone();
         left.rotation = left.rotation.filter(|wanted| *wanted != RotationSetting::of(key));
@@ -46,8 +62,43 @@ impl State {
         left.moved_to = left.moved_to.filter(|region| copy.epoch.region != *region);
         left.settings = left
             .settings
-            .filter(|settings| !settings.differences(Linked::of(key).as_deref()).is_empty());
+            .filter(|settings| !self.differences(settings, Linked::of(key).as_deref()).is_empty());
         (!left.is_empty()).then_some(left)
+    }
+
+    /// Names the settings of a protected key that were rolled back, and that are not in force again by now.
+    pub fn rolled_back_settings(&self, changes: &RolledBackChanges) -> Vec<&'static str> {
+        let now = self.key(&changes.key).and_then(|key| Linked::of(key));
+        let own = changes.settings.as_deref();
+        own.map_or_else(Vec::new, |own| self.differences(own, now.as_deref()))
+    }
+
+    /// Names the settings in `own` that are different in `now`.
+    fn differences(&self, own: &Linked, now: Option<&Linked>) -> Vec<&'static str> {
+        let Some(now) = now else {
+            return Vec::new();
+        };
+        let Some((settings, other)) = own.protected.as_ref().zip(now.protected.as_ref()) else {
+            return Vec::new();
+        };
+
+        // A disable that the lost site did not know of has overruled its EnableKey, and not rolled it back.
+        let was_enabled =
+            own.enabled && covers(&own.disables, &now.disables) && self.has_level(CANCELLATIONS_LEVEL);
+        [
+            ("policy", own.policy != now.policy),
+            ("tags", own.tags != now.tags),
+            ("aliases", own.aliases != now.aliases),
+            ("description", settings.description != other.description),
+            (ENABLED_STATE, was_enabled && !now.enabled),
+            (
+                SCHEDULED_DELETION,
+                settings.deletion.is_some() && other.deletion.is_none(),
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(name, differs)| differs.then_some(name))
+        .collect()
     }
 }
 
@@ -96,17 +147,13 @@ pub(crate) fn save_rolled_back_changes(
         return;
     }
 
-    let before = state
-        .rolled_back_changes
-        .get(&held.name)
-        .map(|rolled_back| rolled_back.as_ref().clone());
-    let mut rolled_back = before.unwrap_or(RolledBackChanges::none(held.name, state.log_time()));
+    let mut rolled_back = saved_changes(state, held.name);
 
     let last = copy.stamp();
     let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
     if known.is_none_or(|known| known.stamp < last) {
-        add_shared_changes(&mut rolled_back, held, record, known);
+        add_shared_changes(state, &mut rolled_back, held, record, known);
     }
 
     if held.owner().is_none() {
@@ -124,9 +171,118 @@ pub(crate) fn save_rolled_back_changes(
     }
 }
 
+/// Lists an EnableKey or a deletion that a copy has lost by following `record`. `key` is the copy afterwards. The
+/// disables identify these calls, so this needs no takeover that shows what the primary knew.
+pub(super) fn save_dropped_calls(state: &State, changes: &mut Changes, key: &Key, record: &SharedRecord) {
+    let Some(linked) = record
+        .linked
+        .as_deref()
+        .filter(|linked| linked.protected.is_some())
+    else {
+        return;
+    };
+    if !state.has_level(CANCELLATIONS_LEVEL) {
+        return;
+    }
+
+    let enabled = state
+        .key(&key.name)
+        .filter(|held| held.enabled)
+        .and_then(|held| held.link());
+    let drops_enable =
+        !linked.enabled && enabled.is_some_and(|link| covers(&link.disables, &linked.disables));
+    let drops_deletion = key.deletion.is_none() && has_uncancelled_deletion(state, &key.name, record, linked);
+    if drops_enable || drops_deletion {
+        let reversed = drops_enable.then_some(&linked.disables[..]);
+        save_dropped(state, changes, key, reversed, drops_deletion);
+    }
+}
+
+/// Lists an EnableKey that had `reversed` these disables, a deletion, or both.
+pub(super) fn save_dropped(
+    state: &State,
+    changes: &mut Changes,
+    key: &Key,
+    reversed: Option<&[SharedDisable]>,
+    drops_deletion: bool,
+) {
+    let mut rolled_back = match changes.pending(&RowKey::Aside(key.name)) {
+        Some(Some(Row::Aside(saved))) => RolledBackChanges::clone(saved),
+        _ => saved_changes(state, key.name),
+    };
+    rolled_back.settings = rolled_back.settings.or_else(|| Linked::of(key));
+    let Some(own) = &mut rolled_back.settings else {
+        return;
+    };
+    if let Some(disables) = reversed {
+        own.enabled = true;
+        own.disables = disables.to_vec();
+    }
+    if let Some(settings) = &mut own.protected {
+        let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, state.log_time());
+        settings.deletion = drops_deletion.then_some(deletion).or(settings.deletion);
+    }
+    changes.put(Row::Aside(Arc::new(rolled_back)));
+}
+
+/// Lists a dropped EnableKey or deletion as a lost revocation, because its copy is released and no other site knows
+/// that the call is missing.
+pub(super) fn keep_dropped_calls(state: &State, changes: &mut Changes, owner: &RegionName, key: &KeyName) {
+    let saved = state
+        .rolled_back_changes
+        .get(key)
+        .filter(|_| state.has_level(CANCELLATIONS_LEVEL));
+    let settings = saved
+        .into_iter()
+        .flat_map(|saved| state.rolled_back_settings(saved));
+    let dropped = Vec::from_iter(settings.filter(|name| [ENABLED_STATE, SCHEDULED_DELETION].contains(name)));
+
+    if !dropped.is_empty() {
+        let advice = format!(
+            "Check key {key} in {owner}: a failover has rolled back its {}",
+            dropped.join(" and ")
+        );
+        state.add_lost_revocation(changes, Revocation::Manual(advice));
+    }
+}
+
+/// Whether this site knows of a deletion that no caller has cancelled: the record's, its own, or one that it has completed.
+fn has_uncancelled_deletion(state: &State, name: &KeyName, record: &SharedRecord, linked: &Linked) -> bool {
+    let held = state.key(name);
+    let id = record.deletion_id();
+    let is_cancelled = held
+        .and_then(|held| held.link())
+        .is_some_and(|link| has_cancelled(link, id));
+
+    let has_own = match held {
+        Some(held) => !has_reached_primary(state, held, record, linked),
+        None => unnoticed_deletion(state, name, record).is_some(),
+    };
+    has_own || !(id.is_empty() || is_cancelled)
+}
+
+/// Whether the record's primary has had the deletion of `held`, if there is one. Its disable does not show that for a
+/// lost primary, because a pending disable travels without its deletion.
+fn has_reached_primary(state: &State, held: &Key, record: &SharedRecord, linked: &Linked) -> bool {
+    let id = deletion_id(state, held);
+    let was_passed_on = held.multi_region.as_deref().is_some_and(|copy| {
+        !copy.decides_shared_state() || record.takeovers.iter().any(|known| known.stamp >= copy.stamp())
+    });
+    id.is_empty() || (was_passed_on && covers(&linked.disables, id))
+}
+
+fn saved_changes(state: &State, key: KeyName) -> RolledBackChanges {
+    let saved = state.rolled_back_changes.get(&key);
+    saved.map_or_else(
+        || RolledBackChanges::none(key, state.log_time()),
+        |saved| RolledBackChanges::clone(saved),
+    )
+}
+
 /// Adds the settings, rotations and imported material that only the lost primary `held` has. `known` is what
 /// the survivors knew at the takeover, if the new primary's `record` still lists it.
 fn add_shared_changes(
+    state: &State,
     rolled_back: &mut RolledBackChanges,
     held: &Key,
     record: &SharedRecord,
@@ -139,9 +295,9 @@ fn add_shared_changes(
                 protected: own.protected.clone(),
                 ..now.clone()
             };
-            !unmerged.differences(Some(now)).is_empty()
+            !state.differences(&unmerged, Some(now)).is_empty()
         }
-        now => !own.differences(now).is_empty(),
+        now => !state.differences(own, now).is_empty(),
     };
     let settings = Linked::of(held).filter(|own| is_rolled_back(own));
     if settings.is_some() {
@@ -170,31 +326,6 @@ const fn setting_of(record: &SharedRecord) -> RotationSetting {
     RotationSetting {
         automatic: record.rotation_automatic,
         period_days: record.rotation_period_days,
-    }
-}
-
-impl Linked {
-    /// Names the settings of a protected key that are different in `now`.
-    pub fn differences(&self, now: Option<&Self>) -> Vec<&'static str> {
-        let Some(now) = now else {
-            return Vec::new();
-        };
-        let Some((own, other)) = self.protected.as_ref().zip(now.protected.as_ref()) else {
-            return Vec::new();
-        };
-        [
-            ("policy", self.policy != now.policy),
-            ("tags", self.tags != now.tags),
-            ("aliases", self.aliases != now.aliases),
-            ("description", own.description != other.description),
-            (
-                "scheduled deletion",
-                own.deletion.is_some() && other.deletion.is_none(),
-            ),
-        ]
-        .into_iter()
-        .filter_map(|(name, differs)| differs.then_some(name))
-        .collect()
     }
 }
 

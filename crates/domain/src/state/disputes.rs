@@ -17,6 +17,8 @@ pub(super) fn disputed_record(row: &Row) -> Option<RecordId> {
     match row {
         Row::Key(key) if !key.disputes().is_empty() => Some(key.name.into()),
         Row::IamResource(row) if !row.disputes().is_empty() => Some(IdentityId::IamResource(row.id).into()),
+        Row::Account(row) if !row.disputes.is_empty() => Some(IdentityId::Account(row.id).into()),
+        Row::AccessKey(row) if !row.disputes.is_empty() => Some(IdentityId::AccessKey(row.id).into()),
         _ => None,
     }
 }
@@ -27,7 +29,7 @@ impl State {
         !self.derived.disputed.is_empty()
     }
 
-    /// The keys and IAM resources with disputes, from `after` (exclusive). The IAM resources of deleted
+    /// The keys and identities with disputes, from `after` (exclusive). The identities of deleted
     /// accounts are omitted, because nobody can use them.
     pub fn disputed_records(&self, after: Option<RecordId>) -> impl Iterator<Item = RecordId> {
         let is_of_deleted_account = |record: &RecordId| {
@@ -45,17 +47,18 @@ impl State {
             .filter(move |record| !is_of_deleted_account(record))
     }
 
-    /// The open disputes of a key or an IAM resource.
+    /// The open disputes of a key or an identity.
     pub fn disputes_of(&self, record: RecordId) -> &[Dispute] {
         let disputes = match record {
             RecordId::Key(name) => self.key(&name).map(|key| key.disputes()),
             RecordId::Identity(IdentityId::IamResource(id)) => {
                 self.iam_resource(&id).map(|row| row.disputes())
             }
-            RecordId::Identity(_)
-            | RecordId::EndedGrants(..)
-            | RecordId::Grant(..)
-            | RecordId::RemainingGrants(..) => None,
+            RecordId::Identity(IdentityId::Account(id)) => self.account(id).map(|row| &row.disputes[..]),
+            RecordId::Identity(IdentityId::AccessKey(id)) => {
+                self.access_key(&id).map(|row| &row.disputes[..])
+            }
+            RecordId::EndedGrants(..) | RecordId::Grant(..) | RecordId::RemainingGrants(..) => None,
         };
         disputes.unwrap_or_default()
     }

@@ -135,9 +135,11 @@ impl State {
     }
 
     /// Whether `region` is the home of an account or the primary of a key here, and no failover is changing
-    /// that.
+    /// that. A deleted account counts, because only its home tells a new site that its id is taken.
     pub fn relies_on(&self, region: &RegionName) -> bool {
-        self.accounts_managed_by(region) > 0 || self.follows_primary_in(region)
+        let mut accounts = self.accounts().filter(|account| account.home == *region);
+        accounts.any(|account| !self.has_lost_home(&account.home, account.revision))
+            || self.follows_primary_in(region)
     }
 
     /// The keys that failed over from `region` and were not given back, although it still has a copy.

@@ -65,6 +65,7 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
                 status,
                 creation_date: Timestamp(creation_date),
                 revision,
+                deactivations: Vec::new(),
             })
         },
     );
@@ -91,6 +92,7 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
             secret,
             user: None,
             creator: None,
+            deactivations: Vec::new(),
         })
     });
     let resource = (iam_resources(), revisions())

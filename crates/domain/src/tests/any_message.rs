@@ -273,6 +273,7 @@ fn receipts() -> impl Strategy<Value = Command> {
                 stamp,
                 incarnation,
                 returned: None,
+                cancelled: Vec::new(),
                 materials_held,
                 complete,
                 outcome,

@@ -108,6 +108,7 @@ fn account_record(status: AccountStatus, revision: u64) -> IdentityRecord<Wrappe
         status,
         creation_date: START,
         revision,
+        deactivations: Vec::new(),
     })
 }
 
@@ -121,6 +122,7 @@ fn access_key_record(number: u8, status: AccessKeyStatus, revision: u64) -> Iden
         secret: (status != AccessKeyStatus::Deleted).then(|| material(number).wrapped),
         user: None,
         creator: None,
+        deactivations: Vec::new(),
     })
 }
 

@@ -255,6 +255,7 @@ impl Replica {
             stamp: None,
             incarnation: Incarnation([6; 16]),
             returned: None,
+            cancelled: Vec::new(),
             materials_held: Vec::new(),
             complete: false,
             outcome,

@@ -180,6 +180,7 @@ fn key_id_cannot_be_reused_even_after_deletion() {
         proofs: Vec::new(),
         deleted_at: Timestamp(0),
         earlier: Vec::new(),
+        deleted_by: Vec::new(),
     }));
     let others = region
         .state

@@ -42,7 +42,7 @@ fn settle(id: u64, applies: bool) -> Command {
 fn apply_all(region: &mut TestRegion) {
     let ids = outstanding(region);
     run_all(region, ids.into_iter().map(|id| settle(id, true)));
-    assert!(region.state.lost_revocations.is_empty());
+    assert!(outstanding(region).is_empty());
 }
 
 fn put_policy(key: KeyName, policy: &str) -> Command {
@@ -99,6 +99,11 @@ fn lost_key_revocations_apply_behind_the_fence() {
         region.state.alias(account(), &moved.alias).map(|row| row.key_id),
         Some(kept.key_id)
     );
+
+    // A partner's record could undo them until the fence is lifted, so their rows stay that long.
+    run_all(&mut region, [UNFENCE]);
+    region.pulse();
+    assert!(region.state.lost_revocations.is_empty());
 }
 
 #[test]

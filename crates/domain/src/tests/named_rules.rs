@@ -4,7 +4,8 @@ mod scene;
 
 use crate::RULE_TABLES;
 use crate::feature_level::DECLINES_LEVEL;
-use crate::model::multi_region::AcceptOutcome;
+use crate::model::key::{Deletion, Key};
+use crate::model::multi_region::{AcceptOutcome, Link};
 use crate::model::recovery::{Abandonment, Claim, Yield};
 use crate::state::copies::current_failover;
 use crate::vocabulary::{Incarnation, KeySpec, first_counter};
@@ -48,6 +49,17 @@ fn every_named_rule_is_reached_and_gives_its_response() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+fn discard_protected(key: &mut Key) {
+    key.set_link(Some(Link {
+        owner: Some(name(HERE)),
+        ..Link::default()
+    }));
+    key.deletion = Some(Deletion {
+        is_final: true,
+        ..Deletion::after_days(30, key.creation_date)
+    });
 }
 
 #[test]
@@ -244,6 +256,7 @@ fn claim_cases() -> Vec<Case> {
         ("KeyDeleted", "Gone", deleted.claim(restored)),
         ("AlreadyTakenOver", "Stale", taken_over().claim(querying)),
         ("NoCopy", "Yielded", Scene::empty().claim(unchanged)),
+        ("Discarded", "Yielded", orphan().with_key(discard_protected).claim(unchanged)),
         ("NotMultiRegion", "Refused", orphan().with_key(|key| key.multi_region = None).claim(unchanged)),
         ("RestoredNotPrimary", "Stale", primary().handing_over().claim(restored)),
         ("RestoredNotWanted", "Gone", primary().with_replicas(&[]).claim(restored)),

@@ -95,6 +95,7 @@ impl Home {
             stamp: Some(stamp.clone()),
             incarnation: Incarnation([incarnation; 16]),
             returned: None,
+            cancelled: Vec::new(),
             materials_held: self
                 .region
                 .state

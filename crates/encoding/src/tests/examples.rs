@@ -320,6 +320,7 @@ fn receipt() -> Receipt {
         stamp: Some(stamp()),
         incarnation: incarnation(),
         returned: None,
+        cancelled: Vec::new(),
         materials_held: vec![material_id(), MaterialId([0x23; 32])],
         complete: true,
         outcome: AcceptOutcome::HandoverDeclined {
@@ -501,6 +502,7 @@ fn bookkeeping_rows() -> [(&'static str, Row); 3] {
         abandoned: BTreeMap::new(),
         proofs: Vec::new(),
         earlier: Vec::new(),
+        deleted_by: Vec::new(),
     };
     let outbox = OutboxRow {
         peer: other_region(),

@@ -43,7 +43,7 @@ sampled! {
     CreateServiceKey { key, alias }
     CreateKeyFor { owner, key }
     LinkKey { key, links }
-    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant, former_primaries }
+    Link { in_force, aliases, enabled, has_disabled, disables, is_disable_pending, owner, last_grant, former_primaries, scheduled_by, cancelled }
     Linked { policy, tags, aliases, enabled, disables, protected }
     CreateKey { name, spec, usage, origin, description, policy, tags, multi_region, material }
     UpdateKeyDescription { key, description }
@@ -88,7 +88,7 @@ sampled! {
     CreateAccessKey { id, principal, secret, user, creator }
     EndGrant { key, id }
     SetAccessKeyStatus { id, enabled }
-    AccountRecord { id, name, status, creation_date, revision }
+    AccountRecord { id, name, status, creation_date, revision, deactivations }
     IdentityReceipt { from, from_incarnation, id, revision, outcome }
     SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
@@ -97,7 +97,7 @@ sampled! {
         abandoned, is_adopted, history,
     }
     SharedImport { pending, materials, terms }
-    Receipt { from, key, stamp, incarnation, materials_held, outcome, complete, returned }
+    Receipt { from, key, stamp, incarnation, materials_held, outcome, complete, returned, cancelled }
 }
 
 impl<M: Sample> Sample for MaterialInRecord<M> {
@@ -199,6 +199,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
             secret: source.draw(),
             user: source.draw(),
             creator: source.draw(),
+            deactivations: source.draw(),
         }
     }
 }

@@ -44,7 +44,7 @@ sampled! {
     RevocationList { id, der }
     PutRevocationList { list, replaces }
     ProtectedAccount { account, partners }
-    ProtectedSettings { owner, description, deletion }
+    ProtectedSettings { owner, description, deletion, scheduled_by }
     ProtectKeys { keys }
     PeerAlias { region, account, alias, key_id }
     CopyPeerAliases { aliases, removes }
@@ -91,8 +91,8 @@ sampled! {
     }
     UsedFor { request_sha256, material_id }
     KeyUsageRow { key, operation, at, request_id }
-    Account { id, name, status, creation_date, home, revision }
-    AccessKey { id, principal, status, creation_date, home, revision, secret, user, creator }
+    Account { id, name, status, creation_date, home, revision, deactivations, disputes }
+    AccessKey { id, principal, status, creation_date, home, revision, secret, user, creator, deactivations, disputes }
     Creator { principal, access_key }
     IamResource {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
@@ -109,7 +109,7 @@ sampled! {
     GrantPrincipal { arn, id }
     GrantConstraint { is_subset, context }
     Alias { account, alias, key_id, creation_date, last_updated_date, revision }
-    Tombstone { key, incarnation, stamp, report_to, deleted_at, abandoned, proofs, earlier }
+    Tombstone { key, incarnation, stamp, report_to, deleted_at, abandoned, proofs, earlier, deleted_by }
     OutboxRow { peer, record, since, refusal }
     Refusal { reason, count, retry_after }
     CouncilMember { region, incarnation, signing_public }

@@ -118,14 +118,15 @@ impl Shipped {
     }
 }
 
-/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. Blocks for about
-/// 0.1 ms per key material.
+/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. They have only the fields
+/// that a peer at `level` can read. Blocks for about 0.1 ms per key material.
 ///
 /// # Errors
 /// If the region's signing key is unavailable, which affects all records.
 pub(crate) fn build_batch(
     state: &State,
     peer: &PeerRegion,
+    level: u32,
     records: Vec<RecordId>,
     key_ring: &dyn KeyRing,
     bytes: usize,
@@ -153,7 +154,8 @@ pub(crate) fn build_batch(
         }
 
         match ship_record(state, peer, &record, &reseal) {
-            Ok(Some(shipment)) => {
+            Ok(Some(mut shipment)) => {
+                shipment.fit_level(level);
                 let encoded = encode_sealed_shipment(&shipment);
                 route
                     .append_signed(&mut shipments, &encoded, &signing_key)

@@ -2,6 +2,7 @@
 
 use super::council::propose;
 use super::{Shared, idle_scan_interval};
+use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::{PauseGrants, ProtectKeys};
 use kms_domain::model::rows::PeerRegion;
@@ -31,9 +32,10 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
         }
 
         let may_convert = may_convert(&shared, &state);
+        let may_identify = is_upgraded(&shared, &state);
         let inputs = Some((
             accounts,
-            may_convert,
+            (may_convert, may_identify),
             state.newest_resolution().map(|newest| newest.number),
         ));
         // The keys are also scanned although no setting has changed, for example to find those that have failed back.
@@ -43,7 +45,8 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
 
         let scan = move || -> Vec<_> {
             let due = state.keys().filter(|key| {
-                (may_convert || !state.is_convertible(key)) && state.needs_protection_step(key)
+                let is_due = (may_convert || !state.is_convertible(key)) && state.needs_protection_step(key);
+                is_due || (may_identify && state.lacks_deletion_id(key))
             });
             due.map(|key| key.name).collect()
         };
@@ -102,6 +105,15 @@ fn may_convert(shared: &Shared, state: &State) -> bool {
         .peers()
         .filter(|peer| state.is_member(&peer.name) && !state.is_lost(&peer.name))
         .all(|peer| responds(shared, peer))
+}
+
+/// Whether this site and all other members give deletions an id. An older deletion is shipped with its id only once,
+/// so that must wait until every copy, even a lost one, can answer with a cancellation.
+fn is_upgraded(shared: &Shared, state: &State) -> bool {
+    let peers = state.sites().filter(|peer| state.is_member(&peer.name));
+    let own = state.region().map(|own| own.feature_level);
+    let mut levels = peers.map(|peer| shared.levels.of(peer)).chain([own]);
+    levels.all(|level| level >= Some(CANCELLATIONS_LEVEL))
 }
 
 /// Whether the peer has answered the last heartbeat, at a served level.

@@ -58,9 +58,10 @@ pub(crate) async fn send_batch(
         connection,
     };
 
-    if let Err(error) = served_level(&shared, &peer, &client, shared.limits.call_timeout).await {
-        return failed(error);
-    }
+    let level = match served_level(&shared, &peer, &client, shared.limits.call_timeout).await {
+        Ok(level) => level,
+        Err(error) => return failed(error),
+    };
 
     let building = {
         let shared = Arc::clone(&shared);
@@ -70,6 +71,7 @@ pub(crate) async fn send_batch(
             build_batch(
                 &state,
                 &peer,
+                level,
                 records,
                 shared.key_ring.as_ref(),
                 batch_bytes,

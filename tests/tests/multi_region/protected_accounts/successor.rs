@@ -43,7 +43,7 @@ impl Sites {
         self.promote().await
     }
 
-    async fn promote(&self) -> anyhow::Result<()> {
+    pub(super) async fn promote(&self) -> anyhow::Result<()> {
         let line = format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes");
         self.prints(&line, "").await
     }

@@ -55,6 +55,8 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccessK
         secret: Some(command.secret.clone()),
         user,
         creator: command.creator.clone(),
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
     };
     change_home_row(state, &mut changes, access_key);
     Ok((Reply::AccessKeyCreated { id: command.id }, changes))

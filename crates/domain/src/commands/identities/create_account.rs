@@ -38,6 +38,8 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccount
         creation_date: proposal.time,
         home: region.name.clone(),
         revision: 1,
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
     };
     change_home_row(state, &mut changes, account);
     Ok((Reply::Done, changes))

@@ -20,6 +20,7 @@ pub(crate) fn handle(state: &State, id: &AccessKeyId) -> Outcome {
             status: AccessKeyStatus::Deleted,
             revision: held.revision.saturating_add(1),
             secret: None,
+            disputes: Vec::new(),
             ..AccessKey::clone(held)
         };
         edit_home_row(state, &mut changes, access_key);

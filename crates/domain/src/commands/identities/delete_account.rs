@@ -33,6 +33,7 @@ pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
     let account = Account {
         status: AccountStatus::Deleted,
         revision: held.revision.saturating_add(1),
+        disputes: Vec::new(),
         ..Account::clone(held)
     };
     change_home_row(state, &mut changes, account);

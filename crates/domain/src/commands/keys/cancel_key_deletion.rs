@@ -3,6 +3,7 @@
 use crate::commands::Outcome;
 use crate::model::error::StateProblem;
 use crate::model::key::{Key, KeyName};
+use crate::multi_region::keys::deletions::cancel_deletion;
 use crate::rules::keys::replace_key;
 use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
 
@@ -17,7 +18,7 @@ pub(crate) fn handle(state: &State, name: &KeyName) -> Outcome {
     }
     let mut changes = Changes::none();
     replace_key(&mut changes, usable.key(), |key| {
-        key.deletion = None;
+        cancel_deletion(state, key);
         key.enabled = false;
         key.raise_authz_revision();
     });

@@ -4,6 +4,7 @@ use crate::commands::Outcome;
 use crate::model::command::DisableLinkedKey;
 use crate::model::key::KeyName;
 use crate::multi_region::keys::disables::{disable_all_copies, lacks_any, new_disable};
+use crate::rules::fenced_disables::remember_disable;
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::{Changes, Effect, Operation, Proposal, Reply, State};
 
@@ -31,6 +32,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, name: &KeyName) -> Outc
             material: None,
         });
     }
+    remember_disable(state, &mut changes, key);
     Ok((Reply::Done, changes))
 }
 

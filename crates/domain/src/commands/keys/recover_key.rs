@@ -226,7 +226,7 @@ impl State {
         let has_told_all = tombstone.is_some_and(|(ended, own)| {
             ended.stamp.epoch.region == own.name && self.ended_by(&ended.stamp.epoch).is_none()
         });
-        if has_told_all || !may_be_known_elsewhere(self, deleted) {
+        if (has_told_all && !may_have_copies(self, deleted)) || !may_be_known_elsewhere(self, deleted) {
             return Vec::new();
         }
 

@@ -7,8 +7,10 @@ use crate::model::command::ScheduleKeyDeletion;
 use crate::model::error::StateProblem;
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::Link;
-use crate::multi_region::keys::disables::{disable_all_copies, new_disable};
+use crate::multi_region::keys::deletions::identify_deletion;
+use crate::multi_region::keys::disables::{disable_all_copies, keep_newest, new_disable};
 use crate::multi_region::keys::protection::not_managed_here;
+use crate::rules::fenced_disables::remember_disable;
 use crate::rules::keys::{key_for_revocation, replace_key};
 use crate::vocabulary::Timestamp;
 use crate::{Changes, Effect, KmsError, Operation, Proposal, Reply, State};
@@ -45,6 +47,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &ScheduleKeyDe
         key.deletion = Some(deletion);
         key.raise_authz_revision();
     });
+    remember_disable(state, &mut changes, key);
     changes.effect(Effect::Evict {
         key: command.key,
         material: None,
@@ -69,8 +72,12 @@ fn schedule_protected(state: &State, key: &Key, link: &Link, days: u32, time: Ti
         return Err(not_managed_here(key, arn));
     }
 
-    // The owner recognizes a successor's deletion by this relation between its date and the disable.
-    let disable = new_disable(&arn.region, &link.disables, time);
+    // The disable is the deletion's id, so no earlier cancellation may cover it.
+    let mut known = link.disables.clone();
+    keep_newest(&mut known, link.cancelled.iter());
+    let disable = new_disable(&arn.region, &known, time);
+
+    // An owner without ids recognizes a successor's deletion by this relation between its date and the disable.
     let deletion = Deletion::after_days(days, if is_partner { disable.at } else { time });
 
     // A failover can roll back the deletion, but not a disable.
@@ -81,7 +88,9 @@ fn schedule_protected(state: &State, key: &Key, link: &Link, days: u32, time: Ti
     if !key.enabled {
         key.raise_authz_revision();
     }
-    let changes = disable_all_copies(state, &key, &[disable]);
+    let id = [disable];
+    identify_deletion(state, &mut key, &id);
+    let changes = disable_all_copies(state, &key, &id);
 
     let deletion_date = deletion.shown_date;
     Ok((Reply::DeletionScheduled { deletion_date }, changes))

@@ -1,7 +1,8 @@
 //! Decides disputed settings. This needs no permission from the policies, which may admit nobody.
 
 use crate::commands::Outcome;
-use crate::commands::identities::put_iam_resource;
+use crate::commands::identities::{put_iam_resource, set_access_key_status, set_account_status};
+use crate::model::command::{SetAccessKeyStatus, SetAccountStatus};
 use crate::model::history::{Dispute, DisputeKind, SettleDisputes};
 use crate::model::iam::IamResource;
 use crate::model::identity::IdentityId;
@@ -43,6 +44,14 @@ pub(crate) fn handle(state: &State, command: &SettleDisputes) -> Outcome {
                 && let Some(held) = state.iam_resource(&id) =>
         {
             settle_resource(state, held, &selected, &adopted)
+        }
+        RecordId::Identity(IdentityId::Account(id)) if !selected.is_empty() => {
+            let enabled = command.adopts;
+            set_account_status::handle(state, &SetAccountStatus { id, enabled })
+        }
+        RecordId::Identity(IdentityId::AccessKey(id)) if !selected.is_empty() => {
+            let enabled = command.adopts;
+            set_access_key_status::handle(state, &SetAccessKeyStatus { id, enabled })
         }
         _ => Err(KmsError::Validation(
             "there is no such dispute; `kmsctl disaster review` lists the open ones".into(),

@@ -3,12 +3,14 @@
 use crate::commands::Outcome;
 use crate::commands::dispatch::dispatch;
 use crate::commands::identities::put_iam_resource;
+use crate::feature_level::IDENTIFIED_STATUS_LEVEL;
 use crate::model::key::{Key, KeyName};
 use crate::model::lost_revocations::{Revocation, SettleLostRevocation};
 use crate::model::setting::{Setting, Value};
 use crate::multi_region::keys::linking::keep_linked;
 use crate::multi_region::merging::keys::write_settings;
 use crate::recovery::lost_revocations::remedy::Remedy;
+use crate::rules::fenced_disables::may_be_replaced;
 use crate::rules::identities::may_revoke_while_fenced;
 use crate::vocabulary::Timestamp;
 use crate::{Changes, Command, KmsError, Proposal, Reply, Row, RowKey, State};
@@ -16,16 +18,36 @@ use std::sync::Arc;
 
 /// Removes the row, unless it is to be applied and that fails. Does nothing if it is already settled.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SettleLostRevocation) -> Outcome {
-    let mut changes = match state.lost_revocation(command.id) {
-        Some(revocation) if command.applies => apply(state, proposal.time, revocation)?,
-        _ => Changes::none(),
+    let applied = state.lost_revocation(command.id).filter(|_| command.applies);
+    let mut changes = match applied {
+        Some(revocation) => apply(state, proposal.time, revocation)?,
+        None => Changes::none(),
     };
 
-    changes.remove(RowKey::LostRevocation(command.id));
+    // The row is hidden while it is in force. It must show again if a partner's record undoes it.
+    let key = applied
+        .and_then(Revocation::key)
+        .and_then(|name| state.key(&name));
+    let may_be_undone =
+        key.is_some_and(|key| may_be_replaced(state, key)) && state.has_level(IDENTIFIED_STATUS_LEVEL);
+    if !may_be_undone {
+        changes.remove(RowKey::LostRevocation(command.id));
+    }
     Ok((Reply::Done, changes))
 }
 
 impl Revocation {
+    /// The key, if this revocation changes a setting that the copies of a protected key share.
+    const fn key(&self) -> Option<KeyName> {
+        match self {
+            Self::Key(key) => Some(*key),
+            Self::KeyPolicy(lost) => Some(lost.key),
+            Self::KeyTag(lost) => Some(lost.key),
+            Self::Alias(lost) => Some(lost.restored),
+            _ => None,
+        }
+    }
+
     /// Says why the revocation cannot be applied to `state`, and what to do instead. `None` if it can.
     pub fn obstacle(&self, state: &State) -> Option<String> {
         if let Remedy::Manual(advice) = self.remedy(state)? {

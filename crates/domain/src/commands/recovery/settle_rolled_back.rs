@@ -1,6 +1,7 @@
 //! Reapplies or discards the changes to a key that a failover rolled back.
 
 use crate::commands::Outcome;
+use crate::feature_level::CANCELLATIONS_LEVEL;
 use crate::model::command::SettleAside;
 use crate::model::key::Key;
 use crate::model::recovery::RolledBackChanges;
@@ -65,6 +66,23 @@ pub(crate) fn handle(state: &State, _: &Proposal, command: &SettleAside) -> Outc
         shared_change(state, &mut changes, key)
     };
     Ok((reply, changes))
+}
+
+/// Runs after every command. Removes the rolled-back changes of a protected key once they are all in force again. Their
+/// row has the key's earlier settings, so any later edit would otherwise bring it back.
+pub(crate) fn remove_repeated_changes(state: &State, changes: &mut Changes) {
+    let is_repeated = |key: &&Arc<Key>| {
+        let saved = state.rolled_back_changes.get(&key.name);
+        saved.is_some_and(|saved| state.not_in_force_for(key, saved).is_none())
+            && changes.pending(&RowKey::Aside(key.name)).is_none()
+    };
+    let protected = changes
+        .keys()
+        .filter(|key| key.owner().is_some() && state.has_level(CANCELLATIONS_LEVEL));
+
+    for name in Vec::from_iter(protected.filter(is_repeated).map(|key| key.name)) {
+        changes.remove(RowKey::Aside(name));
+    }
 }
 
 fn set_rotation(state: &State, remaining: &mut RolledBackChanges, key: &mut Key) -> Result<(), KmsError> {

@@ -6,6 +6,7 @@ use crate::model::rows::{PeerRegion, Row, RowKey};
 use crate::multi_region::identities::home_row::mark_home_rows_dirty;
 use crate::multi_region::keys::materials::forget_holdings;
 use crate::multi_region::keys::resync::{forget_receipts, queue_key_for_peer, queue_pending_notices};
+use crate::recovery::erasures::relay_erasures;
 use crate::rules::region::current_region;
 use crate::vocabulary::HpkeKeyId;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
@@ -38,6 +39,9 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &PeerRegion) -> 
             forget_receipts(state, &mut changes, key, &peer.name);
             queue_key_for_peer(state, &mut changes, key, &peer.name);
         }
+    }
+    if is_new_incarnation && !peer.is_witness {
+        relay_erasures(state, &mut changes, &peer.name);
     }
     if (is_new_incarnation || state.peer(&peer.name).is_none()) && !peer.is_witness {
         queue_pending_notices(state, &mut changes, &peer.name);

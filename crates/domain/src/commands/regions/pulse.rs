@@ -9,7 +9,9 @@
 
 use crate::commands::Outcome;
 use crate::commands::import::deletion::{Cause, delete_materials};
-use crate::feature_level::{DELETION_NOTICES_LEVEL, MISSED_FAILBACK_LEVEL, TOMBSTONE_HISTORY_LEVEL};
+use crate::feature_level::{
+    CANCELLATIONS_LEVEL, DELETION_NOTICES_LEVEL, MISSED_FAILBACK_LEVEL, TOMBSTONE_HISTORY_LEVEL,
+};
 use crate::limits::{
     ANSWER_RETENTION_MS, ANSWERS_PER_PULSE_MAX, EXPIRIES_PER_PULSE_MAX, IMPORT_TOKENS_PER_PULSE_MAX,
     KEYS_PER_PULSE_MAX, LOG_TIME_LAG_MS_MAX, READINGS_PER_PULSE_MAX,
@@ -18,8 +20,10 @@ use crate::model::command::Pulse;
 use crate::model::key::{Deletion, DeletionDeadline, Key, KeyName};
 use crate::model::multi_region::{Role, Tombstone};
 use crate::model::rows::{Answer, Row, RowKey};
+use crate::multi_region::keys::deletions::awaited_holder;
 use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::multi_region::outbox::mark_dirty;
+use crate::recovery::erasures::{as_protected_before_restore, cause_of_erasure};
 use crate::recovery::lost_revocations::remove_revocations_in_force;
 use crate::rules::keys::remove_key;
 use crate::state::Deadline;
@@ -112,10 +116,17 @@ fn due_deletions(state: &State, log_time: Timestamp) -> impl Iterator<Item = &Ke
 }
 
 /// Whether this site may complete a key's deletion. The index of deadlines sees only the key's row, which shows neither
-/// the feature level nor whether the council has dismissed the owner.
+/// the feature level nor the council's resolutions.
 fn may_delete(state: &State, name: &KeyName) -> bool {
     state.key(name).is_some_and(|key| {
-        !state.is_partner_copy(key) || key.was_destroyed() || state.has_dismissed_owner(key)
+        let decides = !state.is_partner_copy(key) || key.was_destroyed() || state.has_dismissed_owner(key);
+        // The row of an orphan looks settled until its claim starts.
+        let is_orphan = key.owner().is_some() && !key.was_destroyed() && !state.has_role(key);
+        // A lost primary has recovered this KMIP object, and an operator has yet to decide.
+        let is_disputed = key.kmip.is_some() && !key.disputes().is_empty() && state.has_role(key);
+        decides
+            && !((is_orphan || is_disputed) && state.has_level(CANCELLATIONS_LEVEL))
+            && awaited_holder(state, key).is_none()
     })
 }
 
@@ -124,6 +135,9 @@ fn may_delete(state: &State, name: &KeyName) -> bool {
 fn destroy(state: &State, changes: &mut Changes, key: &Key, log_time: Timestamp) {
     let name = key.name;
     remove_key(state, changes, key, log_time);
+
+    let converted = as_protected_before_restore(state, key);
+    let key = converted.as_ref().unwrap_or(key);
     if let Some(mut tombstone) = tombstone(state, key, log_time) {
         // The last copy of the key is gone. Notify the other members, so that they can report the deletion if
         // this region is later restored from a backup.
@@ -191,6 +205,7 @@ fn tombstone(state: &State, key: &Key, log_time: Timestamp) -> Option<Tombstone>
             Role::Replica => BTreeMap::new(),
         },
         earlier: Vec::new(),
+        deleted_by: cause_of_erasure(state, key),
     })
 }
 

@@ -1,6 +1,6 @@
 //! The replication state of this region's copy of a multi-Region key.
 
-use super::link::Link;
+use super::link::{Link, SharedDisable};
 use super::proofs::{HandoverProof, RecordStamp};
 use super::replica::Replica;
 use crate::model::history::History;
@@ -97,6 +97,8 @@ pub struct Tombstone {
     pub proofs: Vec<HandoverProof>,
     /// The incarnations that ended here before this one, oldest first.
     pub earlier: Vec<Incarnation>,
+    /// The disables that preceded the deletion, if a caller has deleted all copies of a protected key or a KMIP object.
+    pub deleted_by: Vec<SharedDisable>,
 }
 
 impl Tombstone {

@@ -3,6 +3,7 @@
 //! Only the home region assigns revisions, so they order the records of an identity. The receiver treats the
 //! sender as the home region, so no region can send a change on behalf of another.
 
+use crate::model::history::Edit;
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, Creator, IdentityId};
 use crate::model::key::{KeyName, WrappedMaterial};
@@ -88,6 +89,8 @@ pub struct AccountRecord {
     pub creation_date: Timestamp,
     /// The revision, which orders the account's records.
     pub revision: u64,
+    /// See [`Account::deactivations`]. Empty if the receiver cannot store them.
+    pub deactivations: Vec<Edit>,
 }
 
 /// The replicated form of an access key.
@@ -110,6 +113,8 @@ pub struct AccessKeyRecord<M> {
     pub user: Option<IamId>,
     /// The creator. `None` if the sender lacks it, or the receiver cannot store it.
     pub creator: Option<Creator>,
+    /// See [`AccountRecord::deactivations`].
+    pub deactivations: Vec<Edit>,
 }
 
 impl<M> IdentityRecord<M> {
@@ -130,6 +135,15 @@ impl<M> IdentityRecord<M> {
             Self::IamResource(row) => row.revision,
         }
     }
+
+    /// See [`Account::deactivations`]. An IAM resource has a history instead.
+    pub(crate) fn deactivations(&self) -> &[Edit] {
+        match self {
+            Self::Account(record) => &record.deactivations,
+            Self::AccessKey(record) => &record.deactivations,
+            Self::IamResource(_) => &[],
+        }
+    }
 }
 
 impl AccountRecord {
@@ -142,6 +156,8 @@ impl AccountRecord {
             creation_date: self.creation_date,
             home: home.clone(),
             revision: self.revision,
+            deactivations: self.deactivations.clone(),
+            disputes: Vec::new(),
         }
     }
 }
@@ -159,6 +175,8 @@ impl AccessKeyRecord<WrappedMaterial> {
             secret: self.secret.clone(),
             user: self.user,
             creator: self.creator.clone(),
+            deactivations: self.deactivations.clone(),
+            disputes: Vec::new(),
         }
     }
 }
@@ -171,6 +189,7 @@ impl From<&Account> for AccountRecord {
             status: row.status,
             creation_date: row.creation_date,
             revision: row.revision,
+            deactivations: row.deactivations.clone(),
         }
     }
 }
@@ -187,6 +206,7 @@ impl<M> AccessKeyRecord<M> {
             secret,
             user: row.user,
             creator: row.creator.clone(),
+            deactivations: row.deactivations.clone(),
         }
     }
 
@@ -201,6 +221,7 @@ impl<M> AccessKeyRecord<M> {
             secret,
             user: self.user,
             creator: self.creator.clone(),
+            deactivations: self.deactivations.clone(),
         }
     }
 }

@@ -29,6 +29,10 @@ pub struct Link {
     pub last_grant: Option<GrantId>,
     /// The partners that this copy of a protected key has known as its primary before the current one. Regional.
     pub former_primaries: Vec<RegionName>,
+    /// The id of a protected key's deletion: the disable that scheduled it. Empty if the deletion has none yet.
+    pub scheduled_by: Vec<SharedDisable>,
+    /// The ids of the deletions that this copy has cancelled, with the newest entry of each region. Regional.
+    pub cancelled: Vec<SharedDisable>,
 }
 
 /// The additional settings in the record of a linked primary.

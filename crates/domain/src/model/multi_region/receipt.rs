@@ -1,5 +1,6 @@
 //! Receipts: a region's responses to shipments.
 
+use super::link::SharedDisable;
 use super::proofs::RecordStamp;
 use crate::model::history::Version;
 use crate::model::identity::IdentityId;
@@ -89,6 +90,8 @@ pub struct Receipt {
     pub outcome: AcceptOutcome,
     /// The replica's settings, if they have edits that the acknowledged record lacks.
     pub returned: Option<Box<Version>>,
+    /// The replica's cancellations, if they cover the deletion in the acknowledged record.
+    pub cancelled: Vec<SharedDisable>,
 }
 
 /// What the receiver did with an identity's record.

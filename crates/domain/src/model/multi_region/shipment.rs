@@ -1,6 +1,6 @@
 //! The shipments that replicate a multi-Region key.
 
-use super::link::Linked;
+use super::link::{Linked, SharedDisable};
 use super::proofs::{HandoverProof, Possession, RecordStamp};
 use super::replica::ReplicaCreation;
 use crate::model::history::History;
@@ -75,6 +75,12 @@ impl SharedRecord {
     /// See [`crate::model::key::Key::owner`].
     pub fn owner(&self) -> Option<&RegionName> {
         Some(&self.linked.as_ref()?.protected.as_ref()?.owner)
+    }
+
+    /// See [`crate::model::protection::ProtectedSettings::scheduled_by`].
+    pub fn deletion_id(&self) -> &[SharedDisable] {
+        let settings = self.linked.as_ref().and_then(|linked| linked.protected.as_ref());
+        settings.map_or(&[], |settings| &settings.scheduled_by)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The replication rules that are specific to accounts and access keys.
 
+use super::deactivations::Status;
 use super::home_row::{ReplicatedIdentity, check_home, refused};
 use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
@@ -32,17 +33,40 @@ impl ReplicatedIdentity for Account {
         self
     }
 
-    fn with_stricter_status(self, other: &Self) -> Self {
+    fn with_report(self, state: &State, other: &Self) -> Self {
+        let merged = Status::from(&self).merge(state, &other.into());
+
         let status = match (self.status, other.status) {
             (AccountStatus::Deleted, _) | (_, AccountStatus::Deleted) => AccountStatus::Deleted,
-            (AccountStatus::Disabled, _) | (_, AccountStatus::Disabled) => AccountStatus::Disabled,
-            _ => AccountStatus::Active,
+            _ if merged.deactivates => AccountStatus::Disabled,
+            (status, _) => status,
         };
-        Self { status, ..self }
+        Self {
+            status,
+            deactivations: merged.deactivations,
+            disputes: merged.disputes,
+            ..self
+        }
+    }
+
+    fn has_edits_unknown_to(&self, offered: &Self) -> bool {
+        Status::from(self).has_cause_unknown_to(&offered.into())
+    }
+
+    fn with_identified_status(self, state: &State) -> Self {
+        let deactivations = Status::from(&self).seen(state);
+        Self {
+            deactivations,
+            ..self
+        }
     }
 
     fn comparable(&self) -> Self {
-        self.clone()
+        Self {
+            deactivations: Vec::new(),
+            disputes: Vec::new(),
+            ..self.clone()
+        }
     }
 
     fn check(&self) -> Result<(), KmsError> {
@@ -97,31 +121,43 @@ impl ReplicatedIdentity for AccessKey {
         }
     }
 
-    /// Merges two copies of an access key, keeping the stricter status. Keeps a user that only `other` knows,
-    /// because an access key without a user administers its account.
-    fn with_stricter_status(mut self, other: &Self) -> Self {
-        self.creator = self.creator.or_else(|| other.creator.clone());
+    /// Keeps a user that only `other` knows, because an access key without a user administers its account.
+    fn with_report(self, state: &State, other: &Self) -> Self {
+        let merged = Status::from(&self).merge(state, &other.into());
 
-        let user = self.user.or(other.user);
-        match (self.status, other.status) {
-            (AccessKeyStatus::Deleted, _) | (_, AccessKeyStatus::Deleted) => Self {
-                status: AccessKeyStatus::Deleted,
-                secret: None,
-                user,
-                ..self
-            },
-            (AccessKeyStatus::Inactive, _) | (_, AccessKeyStatus::Inactive) => Self {
-                status: AccessKeyStatus::Inactive,
-                user,
-                ..self
-            },
-            _ => Self { user, ..self },
+        let (status, secret) = match (self.status, other.status) {
+            (AccessKeyStatus::Deleted, _) | (_, AccessKeyStatus::Deleted) => (AccessKeyStatus::Deleted, None),
+            _ if merged.deactivates => (AccessKeyStatus::Inactive, self.secret),
+            (status, _) => (status, self.secret),
+        };
+        Self {
+            status,
+            secret,
+            deactivations: merged.deactivations,
+            disputes: merged.disputes,
+            user: self.user.or(other.user),
+            creator: self.creator.or_else(|| other.creator.clone()),
+            ..self
+        }
+    }
+
+    fn has_edits_unknown_to(&self, offered: &Self) -> bool {
+        Status::from(self).has_cause_unknown_to(&offered.into())
+    }
+
+    fn with_identified_status(self, state: &State) -> Self {
+        let deactivations = Status::from(&self).seen(state);
+        Self {
+            deactivations,
+            ..self
         }
     }
 
     fn comparable(&self) -> Self {
         Self {
             secret: None,
+            deactivations: Vec::new(),
+            disputes: Vec::new(),
             ..self.clone()
         }
     }

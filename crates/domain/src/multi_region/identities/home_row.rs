@@ -38,11 +38,14 @@ pub(crate) trait ReplicatedIdentity: HasHome + PartialEq + Sized {
     /// Returns the form in which to store a reported identity that the successor region does not know, and so
     /// cannot verify.
     fn without_permissions(self) -> Self;
-    /// Merges two copies of an identity. The stricter status wins, so that a revoked permission stays
-    /// revoked.
-    fn with_stricter_status(self, other: &Self) -> Self;
+    /// Merges a reported copy into the home's, so that a permission that it has revoked stays revoked.
+    fn with_report(self, state: &State, other: &Self) -> Self;
+    /// Returns the row with an identity for a deactivation from an earlier feature level.
+    fn with_identified_status(self, _state: &State) -> Self {
+        self
+    }
     /// Returns the row without the parts that can differ between regions: its secret, which each wraps
-    /// differently, and its history, which older regions do not store.
+    /// differently, its history or deactivations, which older regions do not store, and a disputed status.
     fn comparable(&self) -> Self;
     /// Validates the fields, as if a local caller had supplied them.
     fn check(&self) -> Result<(), KmsError>;

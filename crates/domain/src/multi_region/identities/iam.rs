@@ -36,7 +36,7 @@ impl ReplicatedIdentity for IamResource {
     }
 
     /// A deletion wins, and otherwise the most recent change does.
-    fn with_stricter_status(self, other: &Self) -> Self {
+    fn with_report(self, _: &State, other: &Self) -> Self {
         let is_newer = other.deleted || other.changed > self.changed;
         if is_newer && !self.deleted {
             Self {

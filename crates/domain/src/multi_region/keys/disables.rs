@@ -44,23 +44,34 @@ pub(crate) fn disable_all_copies(state: &State, held: &Key, disables: &[SharedDi
     changes
 }
 
-/// Whether `others` has a disable that is newer than the one of its region in `known`.
+/// Whether `known` has each of `others`, or a newer disable of the same region.
+pub(crate) fn covers(known: &[SharedDisable], others: &[SharedDisable]) -> bool {
+    others.iter().all(|other| {
+        let mut known = known.iter();
+        known.any(|own| own.region == other.region && own.at >= other.at)
+    })
+}
+
+/// Whether `others` has a disable that counts, and that `known` does not cover.
 pub(crate) fn lacks_any(state: &State, known: &[SharedDisable], others: &[SharedDisable]) -> bool {
-    let is_known = |other: &SharedDisable| {
-        known
-            .iter()
-            .any(|own| own.region == other.region && own.at >= other.at)
-    };
     others
         .iter()
-        .any(|other| counts(state, other) && !is_known(other))
+        .any(|other| counts(state, other) && !covers(known, std::slice::from_ref(other)))
 }
 
 /// Keeps each region's newest disable of both lists.
-pub(crate) fn merge(state: &State, known: &mut Vec<SharedDisable>, others: &[SharedDisable]) {
-    known.extend(others.iter().filter(|other| counts(state, other)).cloned());
+pub(crate) fn keep_newest<'a>(
+    known: &mut Vec<SharedDisable>,
+    others: impl Iterator<Item = &'a SharedDisable>,
+) {
+    known.extend(others.cloned());
     known.sort_by_key(|disable| (disable.region.clone(), Reverse(disable.at)));
     known.dedup_by(|older, newer| older.region == newer.region);
+}
+
+/// Adds those of `others` that count.
+pub(crate) fn merge(state: &State, known: &mut Vec<SharedDisable>, others: &[SharedDisable]) {
+    keep_newest(known, others.iter().filter(|other| counts(state, other)));
 }
 
 /// Only this region and its peers count, which limits the list.

@@ -53,6 +53,7 @@ pub(crate) fn create_replica(
         // A primary that ships a new incarnation already knows that the earlier one was deleted.
         let mut tombstone = Tombstone {
             report_to: None,
+            deleted_by: Vec::new(),
             ..(**tombstone).clone()
         };
         if state.has_level(TOMBSTONE_HISTORY_LEVEL) {
@@ -242,6 +243,7 @@ pub(crate) fn tombstone_uncreated_replica(state: &State, view: &RecordView<'_>, 
                 abandoned: BTreeMap::new(),
                 proofs: Vec::new(),
                 earlier: Vec::new(),
+                deleted_by: Vec::new(),
             },
         );
     }

@@ -1,9 +1,9 @@
 //! A planned move of the primary role: the epoch that the primary offers, and the target's decision.
 
+use super::deletions::restart_waiting_period;
 use super::follow::follow;
 use super::incoming::{RecordView, refused};
 use super::materials::{ShippedMaterials, add_materials, await_material, missing_material, reset_holders};
-use super::protection::restart_waiting_period;
 use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::shared_change::shared_change;
 use crate::fault_injection::{Fault, is_injected};

@@ -91,7 +91,12 @@ fn touch(state: &State, changes: &mut Changes, name: &KeyName, how: Touch<'_>) -
         _ => Key::clone(held),
     };
     let decides = state.is_active_primary(held);
-    key.set_link(Some(touched_link(before, how, decides)));
+    let mut link = touched_link(before, how, decides);
+    if let Some(changed) = key.link() {
+        link.scheduled_by.clone_from(&changed.scheduled_by);
+        link.cancelled.clone_from(&changed.cancelled);
+    }
+    key.set_link(Some(link));
 
     let linked = Linked::of(&key);
     let is_unchanged = linked == Linked::of(held) && (linked.is_none() || key.disputes() == held.disputes());
@@ -221,10 +226,9 @@ fn with_linked_settings(state: &State, key: &Key, link: &Link, linked: &Linked) 
         in_force: true,
         aliases: linked.aliases.clone(),
         has_disabled: link.has_disabled && !may_enable,
-        disables: link.disables.clone(),
         owner: None,
         former_primaries: Vec::new(),
-        ..*link
+        ..link.clone()
     }));
     following
 }
@@ -346,6 +350,7 @@ impl Linked {
                     deadline: DeletionDeadline::StartsAtNextPulse,
                     ..deletion
                 }),
+                scheduled_by: link.scheduled_by.clone(),
             }),
         }))
     }

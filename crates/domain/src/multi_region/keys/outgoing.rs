@@ -1,5 +1,6 @@
 //! Builds the shipments of ordinary replication: a primary's record, and a replica's reports.
 
+use super::deletions::deletion_id;
 use crate::State;
 use crate::limits::MATERIALS_PER_SHIPMENT_MAX;
 use crate::model::key::{Key, KeyName, Material};
@@ -51,6 +52,9 @@ pub fn shared_record(state: &State, key: &Key) -> Option<SharedRecord> {
         linked: Linked::of(key).map(|mut linked| {
             // An orphan ships its record too. Its pending disable must not look as if it had been lifted.
             linked.enabled &= !key.link().is_some_and(|link| link.is_disable_pending);
+            if let Some(settings) = &mut linked.protected {
+                settings.scheduled_by = deletion_id(state, key).to_vec();
+            }
             linked
         }),
         kmip: key.recorded_kmip_object().map(Box::new),

@@ -1,15 +1,18 @@
 //! How the copies of a protected key differ from other linked copies.
 
+use super::deletions::{follow_deletion, identify_deletion};
 use super::disables::{lacks_any, merge, new_disable};
 use super::imports::add_first_terms;
 use super::linking::follow_aliases;
 use super::replica_set::{first_primary, unacknowledged_replicas};
-use crate::feature_level::{KEY_RECOVERY_LEVEL, MANAGEMENT_LEVEL, PROTECTED_IMPORTS_LEVEL, PROTECTION_LEVEL};
-use crate::limits::PENDING_WINDOW_DAYS;
+use crate::feature_level::{
+    CANCELLATIONS_LEVEL, KEY_RECOVERY_LEVEL, MANAGEMENT_LEVEL, PROTECTED_IMPORTS_LEVEL, PROTECTION_LEVEL,
+};
 use crate::model::key::{Deletion, Key, KeyName};
-use crate::model::multi_region::{Link, Linked, SharedDisable, SharedRecord, Tombstone};
+use crate::model::multi_region::{Link, Linked, SharedRecord, Tombstone};
 use crate::model::protection::ProtectedSettings;
 use crate::model::rows::Region;
+use crate::rules::fenced_disables::is_disable_remembered;
 use crate::state::copies::lacks_material;
 use crate::vocabulary::{Incarnation, KeyArn, RegionName};
 use crate::{Changes, Effect, KmsError, Row, State};
@@ -21,16 +24,21 @@ pub(crate) fn convert(state: &State, region: &Region, held: &Key) -> Key {
     let mut key = held.clone();
     key.enabled &= key.deletion.is_none();
     key.multi_region = Some(Box::new(first_primary(state, region, region.incarnation)));
+
     // A fenced region has its state from a backup, and the key may have been enabled since.
-    let is_revoked = !key.enabled && !region.fenced;
+    let is_revoked = !key.enabled && (!region.fenced || is_disable_remembered(state, &key.name));
+    let disable = new_disable(&region.name, &[], state.log_time());
     key.set_link(Some(Link {
         in_force: true,
         aliases: state.aliases_of_key(&key.name).cloned().collect(),
         enabled: key.enabled,
         owner: Some(region.name.clone()),
-        disables: Vec::from_iter(is_revoked.then(|| new_disable(&region.name, &[], state.log_time()))),
+        disables: Vec::from_iter(is_revoked.then(|| disable.clone())),
         ..Link::default()
     }));
+    if key.deletion.is_some() {
+        identify_deletion(state, &mut key, &[disable]);
+    }
 
     // Likewise, its material may have been imported again.
     if !region.fenced {
@@ -84,28 +92,50 @@ pub(crate) fn convert_as_restored(
     changes.put(Row::Key(Arc::new(key)));
 }
 
-/// The link of a copy that a record creates. A key that this site had deleted as its primary returns disabled.
+/// The link of a copy that a record creates. A key whose erasure the record's primary has missed returns disabled.
 pub(super) fn new_link(
     state: &State,
     name: &KeyName,
     owner: &RegionName,
     record: &SharedRecord,
 ) -> Box<Link> {
-    let own = state.region().map(|own| &own.name);
-    let may_have_deleted = own == Some(owner) || state.has_level(MANAGEMENT_LEVEL);
-    let deletion = state.tombstone(name).filter(|ended| {
-        may_have_deleted
-            && Some(&ended.stamp.epoch.region) == own
-            && !has_returned_since(state, ended, record)
-    });
-    let disable = deletion.map(|ended| new_disable(&ended.stamp.epoch.region, &[], state.log_time()));
+    let disables = match unnoticed_deletion(state, name, record) {
+        Some(ended) if lacks_cause(state, record, ended) => ended.deleted_by.clone(),
+        Some(ended) => vec![new_disable(&ended.stamp.epoch.region, &[], state.log_time())],
+        None => Vec::new(),
+    };
 
     Box::new(Link {
         in_force: true,
         owner: Some(owner.clone()),
-        disables: Vec::from_iter(disable),
+        disables,
         ..Link::default()
     })
+}
+
+/// The tombstone of a protected key that was erased, if the record's primary did not know of that deletion.
+pub(crate) fn unnoticed_deletion<'a>(
+    state: &'a State,
+    name: &KeyName,
+    record: &SharedRecord,
+) -> Option<&'a Tombstone> {
+    let (own, owner, ended) = (state.region()?, record.owner()?, state.tombstone(name)?);
+    let may_have_deleted = own.name == *owner || state.has_level(MANAGEMENT_LEVEL);
+    let has_deleted = may_have_deleted && ended.stamp.epoch.region == own.name;
+
+    // A successor that took over the last record has the deletion too, or has cancelled it. The last record of a
+    // restored copy does not show its deletion.
+    let was_known = state.has_level(CANCELLATIONS_LEVEL)
+        && ended.stamp.epoch.incarnation == own.incarnation
+        && record.takeovers.iter().any(|known| known.stamp == ended.stamp);
+
+    let has_missed_own = has_deleted && !was_known && !has_returned_since(state, ended, record);
+    (has_missed_own || lacks_cause(state, record, ended)).then_some(ended)
+}
+
+fn lacks_cause(state: &State, record: &SharedRecord, ended: &Tombstone) -> bool {
+    let mut linked = record.linked.iter();
+    linked.any(|linked| lacks_any(state, &linked.disables, &ended.deleted_by))
 }
 
 /// Whether the record shows that the owner has disabled the key since it wrote this tombstone, as a recovery
@@ -129,7 +159,7 @@ pub(super) fn follow_settings(
         return;
     };
     let before = key.clone();
-    let deletion = followed_deletion(state, key, &link, linked, settings);
+    let deletion = follow_deletion(state, key, &mut link, linked, settings);
 
     link.is_disable_pending = !key.enabled && lacks_any(state, &linked.disables, &link.disables);
     if !link.is_disable_pending {
@@ -167,53 +197,6 @@ pub(super) fn follow_settings(
 
     if has_new_names || *key != before {
         key.raise_authz_revision();
-    }
-}
-
-/// The deletion that a copy has once it has followed the primary's settings.
-///
-/// A partner may have missed a cancellation, so the owner takes over only a deletion that a successor has scheduled, and
-/// only once. Scheduling also disables the key, and the time of that disable determines the deletion's date. The owner
-/// thus recognizes such a deletion by a disable that it has not seen yet.
-fn followed_deletion(
-    state: &State,
-    key: &Key,
-    link: &Link,
-    linked: &Linked,
-    settings: &ProtectedSettings,
-) -> Option<Deletion> {
-    let deletion = settings.deletion?;
-    if state.is_partner_copy(key) {
-        return Some(deletion);
-    }
-
-    let days = deletion.pending_window_days;
-    let has_scheduled = |disable: &SharedDisable| {
-        disable.region != settings.owner
-            && deletion.shown_date == Some(disable.at.plus_days(days))
-            && lacks_any(state, &link.disables, std::slice::from_ref(disable))
-    };
-    let is_valid = state.has_level(MANAGEMENT_LEVEL)
-        && PENDING_WINDOW_DAYS.contains(&days)
-        && !state.is_offered(&key.name);
-    if is_valid && linked.disables.iter().any(has_scheduled) {
-        Some(Deletion::after_days(days, state.log_time()))
-    } else {
-        key.deletion
-    }
-}
-
-/// Restarts the waiting period of a key that returns to its owner, whose own deadline may belong to a deletion that the
-/// successor has cancelled.
-pub(super) fn restart_waiting_period(state: &State, key: &mut Key) {
-    if key.owner().is_some()
-        && state.has_level(MANAGEMENT_LEVEL)
-        && let Some(deletion) = key.deletion
-    {
-        key.deletion = Some(Deletion::after_days(
-            deletion.pending_window_days,
-            state.log_time(),
-        ));
     }
 }
 

@@ -3,6 +3,7 @@
 //! A receipt counts only for the incarnation of the replica that it names, and only as far as the record that
 //! it acknowledges is still current.
 
+use super::deletions::merge_cancellations;
 use super::materials::{holds_all, record_materials_held};
 use super::protection::is_unwanted;
 use super::replica_set::{abandon_replica, remove_replica, resume_as_primary};
@@ -37,7 +38,7 @@ named_rules! {
         Refused,
         /// The replica adopted a record. Record its materials and its acknowledgement, which may complete a
         /// rotation or end an exclusion. Clear the outbox row if the replica is now current. Merge any
-        /// settings that it returns.
+        /// settings and cancellations that it returns.
         Adopted(&'a RecordStamp),
         /// The replica holds a newer record. Record only its materials.
         Stale,
@@ -101,6 +102,7 @@ pub(crate) fn apply_record_receipt(
         ReceiptRule::Adopted(held) => {
             record_holding(state, proposal, receipt, Some(held), is_current, key, changes);
             merge_receipt(state, receipt, changes);
+            merge_cancellations(state, receipt, changes);
         }
         ReceiptRule::Stale => record_holding(state, proposal, receipt, None, is_current, key, changes),
         ReceiptRule::UnknownReplica | ReceiptRule::Ignored => {}

@@ -5,8 +5,9 @@ use crate::State;
 use crate::council::electors::precedes;
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{
-    DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL, REJOIN_AFTER_HANDOVER_LEVEL,
-    REVOKED_TAKEOVER_LEVEL, SINGLE_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL, TOMBSTONE_HISTORY_LEVEL,
+    CANCELLATIONS_LEVEL, DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL,
+    REJOIN_AFTER_HANDOVER_LEVEL, REVOKED_TAKEOVER_LEVEL, SINGLE_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL,
+    TOMBSTONE_HISTORY_LEVEL,
 };
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
@@ -40,6 +41,9 @@ named_rules! {
         /// This region has no copy. Yield without storing anything: no replica that was requested before the
         /// resolution can be created here any more.
         NoCopy,
+        /// The restored copy of a protected key here was discarded, because a peer reported the key as deleted.
+        /// Yield as if there were no copy, so that a claimant which has yielded to this one can take the role.
+        Discarded,
         /// A single-Region key has the same id here. Refuse. The key may be converted first, as for a record.
         NotMultiRegion,
 
@@ -53,14 +57,14 @@ named_rules! {
         /// The restored replica's epoch has ended, and it has materials that this primary lacks. Reply
         /// `MaterialsWanted`.
         RestoredHasMaterials,
-        /// The restored replica has the recorded incarnation and has acknowledged no record. Queue the
-        /// record, which confirms it, and reply `Stale`.
+        /// The restored replica has the recorded incarnation, is not released, and has acknowledged no record.
+        /// Queue the record, which confirms it, and reply `Stale`.
         RestoredConfirmed,
         /// The replica in the claimant's region has acknowledged a record, so the claim is an old one. Reply
         /// `Stale`.
         RestoredClaimOutdated,
-        /// The recorded replica was lost with its region, and the backup holds an earlier one. Record the
-        /// restored replica in its place, ship the record, and reply `Stale`.
+        /// The recorded replica is released, or was lost with its region and the backup holds an earlier one.
+        /// Record the restored replica in its place, ship the record, and reply `Stale`.
         RestoredReplacesReplica,
 
         // The copy here is not an orphan, and its record is newer than the claimant's.
@@ -133,6 +137,10 @@ pub(super) fn classify_claim(
     let Some(copy) = &held.multi_region else {
         return ClaimRule::NotMultiRegion;
     };
+    let is_discarded = held.owner().is_some() && held.was_destroyed() && state.is_orphan(copy);
+    if is_discarded && claim.possession.is_some() && state.has_level(CANCELLATIONS_LEVEL) {
+        return ClaimRule::Discarded;
+    }
 
     let case = ClaimCase {
         state,
@@ -218,7 +226,11 @@ impl ClaimCase<'_> {
         if self.claimed_epoch_has_ended() && self.claimant_has_new_materials() {
             return ClaimRule::RestoredHasMaterials;
         }
-        if replica.incarnation == claim.incarnation && replica.acknowledged.is_none() {
+        // A pending release would hold up the record, and the claimant refuses that release until it is confirmed.
+        let is_released = self.held.owner().is_some()
+            && copy.abandoned.contains_key(self.from)
+            && state.has_level(CANCELLATIONS_LEVEL);
+        if replica.incarnation == claim.incarnation && replica.acknowledged.is_none() && !is_released {
             return ClaimRule::RestoredConfirmed;
         }
         if replica.acknowledged.is_some() && state.has_level(REFORM_COUNCIL_LEVEL) {
@@ -415,7 +427,7 @@ impl State {
     /// Whether a tombstone here shows that the key was deleted everywhere: it was deleted here as the
     /// primary, or its primary sent a deletion notice. A restored copy with the record `held` must not revive
     /// such a key.
-    fn was_destroyed(&self, key: &KeyName, held: &RecordStamp) -> bool {
+    pub(crate) fn was_destroyed(&self, key: &KeyName, held: &RecordStamp) -> bool {
         let Some((ended, own)) = self.tombstone(key).zip(self.region()) else {
             return false;
         };
@@ -429,6 +441,10 @@ impl State {
             .ended_by(&ended.stamp.epoch)
             .and_then(|number| self.resolution(number));
         let had_role = was_primary && loss.is_none_or(|loss| ended.deleted_at < loss.motion.time);
-        had_role || (ended.incarnation == Incarnation::ALL && *held <= ended.stamp)
+
+        // A protected key's cause may be that of a discarded copy, which rests on one peer's word.
+        let is_destroyed_object = key.key_id.is_multi_region() && !ended.deleted_by.is_empty();
+        let is_of_all_copies = ended.incarnation == Incarnation::ALL || is_destroyed_object;
+        had_role || (is_of_all_copies && *held <= ended.stamp)
     }
 }

@@ -18,6 +18,7 @@ use crate::multi_region::keys::rotation::complete_rotation_if_held;
 use crate::multi_region::keys::shared_change::shared_change;
 use crate::multi_region::outbox::mark_dirty;
 use crate::named_rules::named_rules;
+use crate::recovery::erasures::{destroy_discarded_object, disable_discarded_copy};
 use crate::recovery::rolled_back::record_takeover;
 use crate::rules::keys::{count_authz_change, replace_key, start_waiting_period};
 use crate::state::CopyStatus;
@@ -178,6 +179,7 @@ pub(super) fn schedule_stale_copy_deletion(
         copy.failover = Some(Box::new(failover));
     }
 
+    disable_discarded_copy(state, &mut key, time);
     let deletion = Deletion::after_days(PENDING_WINDOW_DAYS_DEFAULT, time);
     key.deletion.get_or_insert(deletion).is_final |= is_final;
     if is_final {
@@ -230,6 +232,8 @@ fn take_primary_role(
     if incarnations.is_empty() && state.has_level(READMISSION_LEVEL) {
         start_waiting_period(&mut key, time);
     }
+
+    destroy_discarded_object(state, &mut key);
 
     // Linked replicas must not be more permissive than their new primary.
     if state.has_level(SHARED_REVOCATIONS_LEVEL)

@@ -127,6 +127,12 @@ pub(crate) fn respond_to_claim(
             refused(format!("{holder} holds the primary role and is not lost"))
         }
         (ClaimRule::ResponderGoesFirst, _) => refused(format!("{own} precedes {from} in the failover order")),
+        (ClaimRule::Discarded, Some((held, _))) => {
+            write_failover(state, held, changes, |failover| {
+                failover.yielded_to.insert(from.clone());
+            });
+            yielded(Incarnation::UNKNOWN)
+        }
         (ClaimRule::Yield, Some((held, copy))) => {
             if !is_injected(Fault::YieldsAreForgotten) {
                 write_failover(state, held, changes, |failover| {

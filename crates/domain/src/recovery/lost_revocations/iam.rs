@@ -53,7 +53,11 @@ fn can_revoke(later: &State, change: &LostIamSetting) -> bool {
         | Setting::Thumbprints
         | Setting::Name
         | Setting::Tag(_) => true,
-        Setting::SessionDuration | Setting::Description | Setting::Alias(_) | Setting::KmipState => false,
+        Setting::SessionDuration
+        | Setting::Description
+        | Setting::Alias(_)
+        | Setting::KmipState
+        | Setting::Status => false,
     }
 }
 

@@ -51,6 +51,14 @@ fn successor_keeps_a_creator_that_either_copy_has() {
     let with = record(1, Some(bob())).row(&at(DUBLIN));
     let without = record(2, None).row(&at(DUBLIN));
 
-    assert_eq!(with.clone().with_stricter_status(&without).creator, Some(bob()));
-    assert_eq!(without.with_stricter_status(&with).creator, Some(bob()));
+    assert_eq!(
+        with.clone()
+            .with_report(&crate::State::default(), &without)
+            .creator,
+        Some(bob())
+    );
+    assert_eq!(
+        without.with_report(&crate::State::default(), &with).creator,
+        Some(bob())
+    );
 }

@@ -325,6 +325,7 @@ impl Scene {
             abandoned: BTreeMap::new(),
             proofs: Vec::new(),
             earlier: Vec::new(),
+            deleted_by: Vec::new(),
         };
         self.with_row(Row::Tombstone(Arc::new(tombstone)))
     }
@@ -337,6 +338,8 @@ impl Scene {
             creation_date: START,
             home: name(HERE),
             revision: 1,
+            deactivations: Vec::new(),
+            disputes: Vec::new(),
         }))
     }
 
@@ -459,6 +462,7 @@ impl Scene {
             stamp,
             incarnation,
             returned: None,
+            cancelled: Vec::new(),
             materials_held: vec![MATERIAL],
             complete: true,
             outcome,

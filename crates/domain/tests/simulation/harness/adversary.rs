@@ -318,6 +318,7 @@ impl World {
             stamp: Some(copy.stamp()),
             incarnation,
             returned: None,
+            cancelled: Vec::new(),
             materials_held,
             complete: true,
             outcome,

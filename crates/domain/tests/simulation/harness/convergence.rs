@@ -4,19 +4,25 @@ use super::network::NetworkQuality;
 use super::region::SimRegion;
 use super::world::World;
 use kms_domain::State;
+use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::model::identity::AccessKeyStatus;
-use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::key::{Deletion, DeletionDeadline, Key, KeyName};
 use kms_domain::model::multi_region::{RecordId, Role, SharedRecord};
 use kms_domain::multi_region::shared_record;
-use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{Incarnation, MaterialId};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The number of rounds within which the regions must converge.
 const ROUNDS_MAX: usize = 400;
 /// The true time that passes in one round, in milliseconds. It exceeds the longest backoff.
 const ROUND_MS: u64 = 301_000;
+/// Stands for every deletion in a comparison.
+const ANY_DELETION: Deletion = Deletion {
+    pending_window_days: 0,
+    deadline: DeletionDeadline::AwaitingReplicas,
+    shown_date: None,
+    is_final: false,
+};
 
 impl World {
     /// Ends all partitions, removes deposed leaders, and sets the network's quality.
@@ -35,37 +41,12 @@ impl World {
             if self.round() {
                 return round;
             }
-            if round == ROUNDS_MAX / 2 {
-                self.wait_for_discarded_owners();
-            }
         }
         panic!(
             "seed {}: not converged after {ROUNDS_MAX} rounds:\n{}",
             self.seed,
             self.describe_pending_work()
         );
-    }
-
-    /// Lets the waiting period pass if all queued records are of protected keys that a restored owner has
-    /// discarded. A partner that has yielded to such a copy cannot take the key over before it is deleted.
-    fn wait_for_discarded_owners(&mut self) {
-        let mut discarded = Vec::new();
-        let mut queued = Vec::new();
-        for region in &self.regions {
-            let is_discarded = |key: &&Arc<Key>| key.owner() == Some(&region.name) && key.was_destroyed();
-            discarded.extend(region.state.keys().filter(is_discarded).map(|key| key.name));
-            for peer in region.state.peers() {
-                queued.extend(region.state.outbox_of(&peer.name, None).map(|row| row.record));
-            }
-        }
-
-        let is_waiting = |record: &RecordId| {
-            let mut keys = discarded.iter();
-            keys.any(|key| *record == RecordId::Key(*key) || record.key_of_grants() == Some(*key))
-        };
-        if !queued.is_empty() && queued.iter().all(is_waiting) {
-            self.now_ms += 31 * DAY_MS;
-        }
     }
 
     /// Runs one round: every region applies a pulse, does its leader's background work and sends each due
@@ -295,13 +276,15 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     record.excluded.clear();
     record.takeovers.clear();
     record.history = None;
-    // The owner of a protected key follows neither a partner's deletion, nor the date of one that a restore has restarted.
+    // Each site counts a waiting period itself, so only the fact of a protected key's deletion must agree.
     if let Some(settings) = record
         .linked
         .as_mut()
         .and_then(|linked| linked.protected.as_mut())
     {
-        settings.deletion = None;
+        let is_compared = state.region()?.feature_level >= CANCELLATIONS_LEVEL;
+        settings.deletion = settings.deletion.filter(|_| is_compared).map(|_| ANY_DELETION);
+        settings.scheduled_by.clear();
     }
     record.lost_home = None;
     record.lost_copies.clear();
@@ -319,15 +302,19 @@ pub(crate) fn comparable(state: &State, key: &Key) -> Option<SharedRecord> {
     Some(record)
 }
 
-/// Returns the ids and rotation dates of a copy's materials, or nothing if the key has failed over.
+/// Returns the ids and rotation dates of a copy's materials.
 ///
 /// After a failover, a copy may hold material that was prepared but never used, or have a different rotation
-/// date. An invariant checks the materials that were used.
+/// date. Only the ids of the generated materials that were used are then returned.
 fn material_ids(state: &State, key: &KeyName) -> BTreeSet<(MaterialId, Option<u64>)> {
     let copy = state.key(key).and_then(|key| key.multi_region.as_deref());
     let materials = state.materials_of(*key, 0);
-    materials
-        .filter(|_| copy.is_some_and(|copy| copy.epoch.generation() == 0))
-        .map(|m| (m.material_id, m.rotation_date.map(|date| date.0)))
-        .collect()
+    if copy.is_some_and(|copy| copy.epoch.generation() == 0) {
+        return materials
+            .map(|m| (m.material_id, m.rotation_date.map(|date| date.0)))
+            .collect();
+    }
+
+    let used = materials.filter(|m| m.rotation_date.is_some() && m.imported.is_none());
+    used.map(|m| (m.material_id, None)).collect()
 }

@@ -197,6 +197,7 @@ impl World {
             secret: Some(secret),
             user: None,
             creator: None,
+            deactivations: Vec::new(),
         }))
     }
 
@@ -247,7 +248,8 @@ impl World {
 /// Accounts, access keys with their unwrapped secrets, and IAM rows.
 type Identities = (Vec<Account>, Vec<(AccessKey, Option<Vec<u8>>)>, Vec<IamResource>);
 
-/// Returns `region`'s copies of the identities whose home region is `home`.
+/// Returns `region`'s copies of the identities whose home region is `home`. A copy that arrived at the floor lacks
+/// its deactivations, and only the home has disputes, so they are left out.
 fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
     let accounts = region.state.accounts().filter(|row| row.home == home.name);
     let access_keys = region.state.access_keys().filter(|row| row.home == home.name);
@@ -258,12 +260,20 @@ fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
             .map(|secret| unwrap(&region.name, secret).expect("wrapped by the region that holds it"));
         let row = AccessKey {
             secret: None,
+            deactivations: Vec::new(),
+            disputes: Vec::new(),
             ..AccessKey::clone(row)
         };
         (row, secret)
     };
     (
-        accounts.map(|row| Account::clone(row)).collect(),
+        accounts
+            .map(|row| Account {
+                deactivations: Vec::new(),
+                disputes: Vec::new(),
+                ..Account::clone(row)
+            })
+            .collect(),
         access_keys.map(opened).collect(),
         region
             .state

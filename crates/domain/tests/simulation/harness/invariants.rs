@@ -13,6 +13,7 @@ mod indexes_match_rows;
 mod kmip_objects_are_safe;
 mod materials_only_grow;
 mod one_primary_per_epoch;
+pub(crate) mod promises_hold;
 mod protected_keys_are_safe;
 mod regional_state_is_regional;
 mod rollbacks_are_saved;
@@ -35,12 +36,16 @@ pub(crate) struct AppliedEntry<'a> {
     /// The region that applied the command.
     pub(crate) here: &'a SimRegion,
     pub(crate) proposal: &'a Proposal,
+    pub(crate) is_accepted: bool,
     pub(crate) changes: &'a [RowChange],
 }
 
 /// A safety property. An error describes the violation.
 pub(crate) trait Invariant: Fork {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String>;
+
+    /// Records that region `here` has encrypted with a material.
+    fn encrypted(&mut self, _regions: &[SimRegion], _here: usize, _key: &KeyName, _material: MaterialId) {}
 
     /// Checks what holds only once all messages have arrived.
     fn converged(&self, _regions: &[SimRegion]) -> Result<(), String> {
@@ -71,18 +76,20 @@ pub(crate) struct Invariants {
     ciphertexts: CiphertextsDecrypt,
 }
 
-/// The position of [`imported_bytes::ImportedBytes`] in `properties`.
-const IMPORTED_BYTES: usize = 4;
+/// The number of invariants, at the start of [`Invariants::all`], that still hold after all regions were restored.
+const LASTING: usize = 3;
 
 impl Invariants {
     pub(crate) fn all() -> Self {
         Self {
             properties: vec![
+                Box::new(imported_bytes::ImportedBytes::default()),
+                Box::new(promises_hold::PromisesHold::default()),
+                Box::new(grants_follow_keys::GrantsFollowKeys::default()),
                 Box::new(one_primary_per_epoch::OnePrimaryPerEpoch::default()),
                 Box::new(stamps_never_go_back::StampsNeverGoBack::default()),
                 Box::new(rotated_material_is_held::RotatedMaterialIsHeld),
                 Box::new(materials_only_grow::MaterialsOnlyGrow::default()),
-                Box::new(imported_bytes::ImportedBytes::default()),
                 Box::new(identities_follow_home::IdentitiesFollowHome::default()),
                 Box::new(acknowledged_is_held::AcknowledgedIsHeld::default()),
                 Box::new(confirmed_changes_survive::ConfirmedChangesSurvive::default()),
@@ -91,7 +98,6 @@ impl Invariants {
                 Box::new(rollbacks_are_saved::RollbacksAreSaved::default()),
                 Box::new(kmip_objects_are_safe::KmipObjectsAreSafe),
                 Box::new(protected_keys_are_safe::ProtectedKeysAreSafe::default()),
-                Box::new(grants_follow_keys::GrantsFollowKeys::default()),
                 Box::new(ended_imports_stay_ended::EndedImportsStayEnded::default()),
                 Box::new(indexes_match_rows::IndexesMatchRows),
             ],
@@ -115,6 +121,14 @@ impl Invariants {
         }
     }
 
+    /// No invariant, for a search that checks only the promises.
+    pub(crate) fn none() -> Self {
+        Self {
+            properties: Vec::new(),
+            ciphertexts: CiphertextsDecrypt::default(),
+        }
+    }
+
     pub(crate) fn fork(&self) -> Self {
         Self {
             properties: self.properties.iter().map(|property| property.fork()).collect(),
@@ -123,11 +137,11 @@ impl Invariants {
     }
 
     /// Resets the invariants when all regions are restored, because no region remembers earlier decisions.
-    /// Keeps the record of ciphertexts and of where material was imported.
+    /// Keeps the records of callers' calls, of ciphertexts and of where material was imported.
     pub(crate) fn forget_history(&mut self) {
-        let mut fresh = Self::all().properties;
-        std::mem::swap(&mut fresh[IMPORTED_BYTES], &mut self.properties[IMPORTED_BYTES]);
-        self.properties = fresh;
+        self.properties.truncate(LASTING);
+        self.properties
+            .extend(Self::all().properties.into_iter().skip(LASTING));
     }
 
     /// Stops tracking ciphertexts whose material was lost with the disks of all regions.
@@ -150,6 +164,7 @@ impl Invariants {
             regions,
             here: &regions[here],
             proposal,
+            is_accepted: applied.result.is_ok(),
             changes: &applied.changes,
         };
         self.properties
@@ -164,6 +179,9 @@ impl Invariants {
         key: &KeyName,
         material: MaterialId,
     ) -> Result<(), String> {
+        for property in &mut self.properties {
+            property.encrypted(regions, here, key, material);
+        }
         self.ciphertexts.record(regions, here, key, material)
     }
 

@@ -90,9 +90,10 @@ impl World {
     /// there was any.
     pub(crate) fn maintain_protection(&mut self, here: usize) -> bool {
         let (state, own) = (self.regions[here].state.clone(), &self.regions[here]);
+        let is_upgraded = (0..self.regions.len()).all(|there| self.level(there) == self.levels.last);
         let keys: Vec<_> = state
             .keys()
-            .filter(|key| state.needs_protection_step(key))
+            .filter(|key| state.needs_protection_step(key) || (is_upgraded && state.lacks_deletion_id(key)))
             .map(|key| key.name)
             .take(2)
             .collect();

@@ -26,6 +26,8 @@ pub(crate) struct SimRegion {
     pub(crate) cut_off: bool,
     /// Whether the region was restored from a backup, and so may have lost what it acknowledged.
     pub(crate) restored: bool,
+    /// Whether an entry that counts in [`World::changes`](super::world::World::changes) was applied since this was reset.
+    pub(crate) has_changed: bool,
     /// The copies in this region that an operator of another region has abandoned.
     pub(crate) abandoned_copies: BTreeSet<(KeyName, Incarnation)>,
     /// How far the region's clock is ahead of true time, in milliseconds.
@@ -57,6 +59,7 @@ impl SimRegion {
             old_leader: None,
             cut_off: false,
             restored: false,
+            has_changed: false,
             abandoned_copies: BTreeSet::new(),
             clock_ahead_ms: 0,
         }

@@ -14,7 +14,7 @@ use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, re
 use kms_domain::model::command::{Bootstrap, Pulse};
 use kms_domain::model::council::Resolution;
 use kms_domain::model::multi_region::RecordId;
-use kms_domain::model::rows::{HpkeKeyRow, WrappingKeyRow};
+use kms_domain::model::rows::{HpkeKeyRow, Row, RowChange, WrappingKeyRow};
 use kms_domain::multi_region::due;
 use kms_domain::vocabulary::{Incarnation, Principal, RegionName, Timestamp};
 use kms_domain::{Applied, Command, Guard, KmsError, Proposal, Reply, State};
@@ -48,6 +48,8 @@ pub(crate) struct World {
     /// Whether regions declare each other lost without a majority (break-glass), instead of by a vote.
     pub(crate) allows_split_brain: bool,
     pub(crate) levels: Levels,
+    /// The number of log entries that have done more than advance a clock or postpone a shipment.
+    pub(crate) changes: u64,
     /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
     is_fork: bool,
     /// The last steps, printed when the run fails.
@@ -127,6 +129,7 @@ impl World {
             resolutions: Vec::new(),
             allows_split_brain: false,
             levels: Levels::newest(),
+            changes: 0,
             is_fork: false,
             trace: VecDeque::new(),
             trace_lines_max: trace_lines_max(),
@@ -171,6 +174,7 @@ impl World {
             old_leader: None,
             cut_off: false,
             restored: false,
+            has_changed: false,
             abandoned_copies: BTreeSet::new(),
             clock_ahead_ms: self.prng.next() % 120_000,
             signing_public,
@@ -193,6 +197,7 @@ impl World {
             resolutions: self.resolutions.clone(),
             allows_split_brain: self.allows_split_brain,
             levels: self.levels,
+            changes: self.changes,
             is_fork: true,
             trace: VecDeque::new(),
             trace_lines_max: 0,
@@ -294,6 +299,10 @@ impl World {
         if applied.result.is_err() && !applied.changes.is_empty() {
             panic!("a refused command changed rows");
         }
+        if applied.changes.iter().any(|change| is_progress(proposal, change)) {
+            self.changes += 1;
+            self.regions[here].has_changed = true;
+        }
         self.event_counts.count_applied(proposal, &applied);
         let checked = self.invariants.observe(&self.regions, here, proposal, &applied);
         if let Err(violation) = checked {
@@ -342,7 +351,8 @@ impl World {
             return;
         }
         let shipment = ship_record(state, peer, &record, &ModelCrypto).unwrap();
-        if let Some(shipment) = shipment {
+        if let Some(mut shipment) = shipment {
+            shipment.fit_level(self.level(there));
             self.trace_step(|| format!("{} ships {record:?} to {}", shipment.sender(), peer.name));
             self.network.send(Message::Shipment {
                 from: here,
@@ -458,6 +468,14 @@ impl World {
             Some(old) if by_old_leader => old.clone(),
             _ => region.state.clone(),
         }
+    }
+}
+
+fn is_progress(proposal: &Proposal, change: &RowChange) -> bool {
+    match (&change.before, &change.after) {
+        (Some(Row::Outbox(_)), Some(_)) => false,
+        (Some(Row::Region(_)), _) if matches!(proposal.command, Command::Pulse(_)) => false,
+        (before, after) => before != after,
     }
 }
 

@@ -10,6 +10,7 @@ use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
 use kms_domain::model::command::{PutKeyPolicy, ScheduleKeyDeletion, SetAlias};
 use kms_domain::model::key::KeyName;
+use kms_domain::model::lost_revocations::{Revocation, SettleLostRevocation};
 use kms_domain::model::multi_region::{Linked, Role};
 use kms_domain::model::setting::Value;
 use kms_domain::state::Gap;
@@ -20,7 +21,11 @@ const POLICY: &str =
     r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"kms:Decrypt","Resource":"*"}}"#;
 
 pub(super) fn installation(seed: u64, regions: usize, witness: Option<usize>) -> World {
-    let mut world = World::with_witness(seed, regions, NetworkQuality::RELIABLE, Levels::newest(), witness);
+    installation_at(Levels::newest(), seed, regions, witness)
+}
+
+pub(super) fn installation_at(levels: Levels, seed: u64, regions: usize, witness: Option<usize>) -> World {
+    let mut world = World::with_witness(seed, regions, NetworkQuality::RELIABLE, levels, witness);
     world.form_council();
     world
 }
@@ -62,7 +67,7 @@ pub(super) fn restore(world: &mut World, here: usize, backup: &State) {
 }
 
 /// Replaces a region with an empty one, which has adopted all resolutions afterwards.
-pub(super) fn recreate(world: &mut World, here: usize) {
+pub(crate) fn recreate(world: &mut World, here: usize) {
     world.recreate(here);
     readmit(world, here);
     for _ in 0..=world.resolutions.len() {
@@ -106,6 +111,69 @@ fn failover_never_rolls_back_a_cancellation() {
     fail_back(&mut world);
     pass_a_month(&mut world);
     assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
+}
+
+#[test]
+fn owner_erases_nothing_once_it_knows_of_its_loss() {
+    let (mut world, key, _) = protected();
+    delete(&mut world, 0, &key);
+    world.converge();
+    promote(&mut world, 0, [1, 2]);
+
+    // The pulse comes before the leader has started any claim.
+    world.regions[0].cut_off = false;
+    world.learn_resolution(0);
+    world.now_ms += 31 * DAY_MS;
+    world.pulse(0);
+    assert_eq!(states(&world, &key), [Some(KeyState::PendingDeletion); 2]);
+}
+
+#[test]
+fn repeated_call_ends_its_listing_for_good() {
+    let (mut world, key, _) = protected();
+    world.propose_now(0, Command::DisableKey(key)).unwrap();
+    world.converge();
+    promote(&mut world, 0, [1, 2]);
+    world.propose_now(0, Command::EnableKey(key)).unwrap();
+    fail_back(&mut world);
+    assert_eq!(world.regions[0].state.rolled_back_changes().count(), 1);
+
+    let policy = POLICY.into();
+    for command in [
+        Command::EnableKey(key),
+        Command::PutKeyPolicy(PutKeyPolicy { key, policy }),
+    ] {
+        world.propose_now(0, command).unwrap();
+        assert_eq!(world.regions[0].state.rolled_back_changes().count(), 0);
+    }
+}
+
+#[test]
+fn lost_revocation_disables_an_unconverted_key_only_if_it_is_applied() {
+    for is_applied in [false, true] {
+        let (mut world, key, [_, ordinary, _]) = protected();
+        world.restore(0, &ordinary);
+        world.regions[0]
+            .state
+            .store_lost_revocations(vec![Revocation::Key(key)]);
+        if is_applied {
+            let apply = SettleLostRevocation { id: 1, applies: true };
+            world
+                .propose_now(0, Command::SettleLostRevocation(apply))
+                .unwrap();
+        }
+
+        readmit(&mut world, 0);
+        world.recover_and_converge(&[0]);
+        let expected = if is_applied {
+            KeyState::Disabled
+        } else {
+            KeyState::Enabled
+        };
+        assert_eq!(states(&world, &key), [Some(expected); 2]);
+        let listed = world.regions[0].state.outstanding_revocations(None).count();
+        assert_eq!(listed, usize::from(!is_applied));
+    }
 }
 
 #[test]
@@ -289,21 +357,32 @@ fn delete_and_recover(world: &mut World) -> usize {
 /// A restored successor has one site's yield. The other site takes the role, gives it to the first, and is released.
 #[test]
 fn released_site_does_not_yield_a_role_that_it_has_taken() {
-    run_seed(5_129, &mut run_randomly, &mut Coverage::default()).assert_history(0x40c1_d2d6_69f5_660e);
+    run_seed(
+        Levels::newest(),
+        5_129,
+        &mut run_randomly,
+        &mut Coverage::default(),
+    )
+    .assert_history(0x40c1_d2d6_69f5_660e);
 }
 
 pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
     let mut coverage = Coverage::default();
     for seed in seeds() {
-        run_seed(seed, &mut workload, &mut coverage);
+        run_seed(Levels::newest(), seed, &mut workload, &mut coverage);
     }
     coverage.assert_complete(seeds().len());
 }
 
 /// The seeds cycle through two sites with a witness, three sites, and two sites that break the glass.
-pub(super) fn run_seed(seed: u64, workload: &mut impl FnMut(&mut World), coverage: &mut Coverage) -> World {
+pub(super) fn run_seed(
+    levels: Levels,
+    seed: u64,
+    workload: &mut impl FnMut(&mut World),
+    coverage: &mut Coverage,
+) -> World {
     let (regions, witness) = [(3, Some(2)), (3, None), (3, Some(2)), (2, None)][(seed % 4) as usize];
-    let mut world = installation(seed, regions, witness);
+    let mut world = installation_at(levels, seed, regions, witness);
     world.allows_split_brain = regions == 2;
     let restored = world.prng.below(regions);
     let mut backups = Vec::new();

@@ -5,7 +5,7 @@
 //! must stay. The test tracks knowledge by which regions could reach each other, and never reads the rows'
 //! histories.
 
-mod permissions;
+pub(crate) mod permissions;
 mod scenarios;
 
 use super::protected_keys::restore;
@@ -141,12 +141,6 @@ impl Run {
         let position = self.backups.len() - 1 - self.world.prng.below(age);
         let (here, backup, knowledge) = self.backups[position].clone();
 
-        // These have no history, so the stricter state wins even if it is older.
-        for permission in [Permission::AccessKey, Permission::KeyEnabled] {
-            if !self.fixture.is_given(&backup, permission) {
-                self.untouched.remove(&permission);
-            }
-        }
         // A backup can bring back a removal that an earlier restore had lost.
         let is_forgotten = |removal: &&usize| {
             self.knowledge

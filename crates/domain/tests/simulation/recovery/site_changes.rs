@@ -252,7 +252,7 @@ fn assert_keys_remain(world: &World, site: usize, keys: &[Arc<Key>]) {
 
 /// Dismisses a lost site, which then fences itself. As `kmsctl council dismiss` does, this retires the former member
 /// if it has become a home or a primary since its failover.
-fn dismiss(world: &mut World, site: usize) {
+pub(crate) fn dismiss(world: &mut World, site: usize) {
     let name = world.regions[site].name.clone();
     let voters = others(world, site);
     world.resolve(&voters, Vec::new());
@@ -275,7 +275,7 @@ fn dismiss(world: &mut World, site: usize) {
 }
 
 /// Has the other regions declare a site lost, permanently if it `retires`. Returns its successor.
-fn declare_lost(world: &mut World, site: usize, retires: bool) -> usize {
+pub(crate) fn declare_lost(world: &mut World, site: usize, retires: bool) -> usize {
     let name = world.regions[site].name.clone();
     let voters = others(world, site);
     let order = world.resolve(&voters, vec![name.clone()]);

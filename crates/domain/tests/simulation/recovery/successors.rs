@@ -2,10 +2,11 @@
 
 use super::failover::{promote, rotate, run_rounds};
 use super::protected_keys::{
-    assert_protected, fail_back, installation, pass_a_month, protected, recreate, states,
+    assert_protected, fail_back, installation, installation_at, pass_a_month, protected, recreate, states,
 };
 use super::restored_together::delete;
 use crate::released_levels::MANAGEMENT_LEVEL;
+use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::losses::member;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -252,9 +253,10 @@ fn partner_learns_of_a_deletion_after_the_owner_was_recreated() {
     assert!(world.regions[2].state.key(&key).is_none());
 }
 
+/// Only level 14 completes this deletion. A later one waits for the partner.
 #[test]
 fn partner_that_missed_the_failover_learns_of_a_deletion() {
-    let mut world = installation(1, 3, None);
+    let mut world = installation_at(Levels::upgrading_from(MANAGEMENT_LEVEL), 1, 3, None);
     world.protect(OWNER, true).unwrap();
     let key = world.create_ordinary_key(OWNER).unwrap();
     world.converge();
@@ -276,6 +278,7 @@ fn partner_that_missed_the_failover_learns_of_a_deletion() {
     let holders = |world: &World| [1, 2].map(|here| world.regions[here].state.key(&key).is_some());
     assert_eq!(holders(&world), [false, true]);
 
+    world.raise_all(world.levels.last);
     world.network.broken_links.clear();
     run_rounds(&mut world);
     assert_eq!(holders(&world), [false; 2]);
@@ -425,7 +428,7 @@ fn recreated_site_is_fenced_until_it_has_every_key() {
 }
 
 /// Replaces a dismissed site with an empty one, which fences itself when it pairs, and has the council admit it.
-pub(super) fn admit_empty_site(world: &mut World, site: usize) {
+pub(crate) fn admit_empty_site(world: &mut World, site: usize) {
     let others = Vec::from_iter((0..world.regions.len()).filter(|here| *here != site));
     world.recreate(site);
     world.heal(NetworkQuality::RELIABLE);

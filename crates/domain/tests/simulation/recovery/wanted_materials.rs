@@ -25,6 +25,7 @@ fn request(world: &World, from: usize, key: KeyName) -> AnyReceipt {
         complete: false,
         outcome: AcceptOutcome::MaterialsWanted { incarnation },
         returned: None,
+        cancelled: Vec::new(),
     })
 }
 

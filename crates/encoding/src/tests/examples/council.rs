@@ -202,6 +202,7 @@ fn tombstone_with_notice() -> Tombstone {
         abandoned: BTreeMap::from([(other_region(), incarnation())]),
         proofs: vec![proof()],
         earlier: Vec::new(),
+        deleted_by: Vec::new(),
     }
 }
 

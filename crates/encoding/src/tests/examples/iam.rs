@@ -181,6 +181,8 @@ fn access_key() -> AccessKey {
         secret: Some(wrapped()),
         user: Some(id(IamKind::User)),
         creator: None,
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
     }
 }
 

@@ -27,6 +27,8 @@ fn account_row() -> Account {
         creation_date: NOW,
         home: region(),
         revision: 4,
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
     }
 }
 
@@ -41,6 +43,8 @@ fn access_key_row() -> AccessKey {
         secret: Some(wrapped()),
         user: None,
         creator: None,
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
     }
 }
 
@@ -68,6 +72,7 @@ fn access_key_record() -> AccessKeyRecord<WrappedMaterial> {
         secret: Some(wrapped()),
         user: None,
         creator: None,
+        deactivations: Vec::new(),
     }
 }
 

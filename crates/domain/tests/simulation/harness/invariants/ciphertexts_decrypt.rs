@@ -6,7 +6,7 @@
 use super::{copy_in, has_split_brain, is_excluded};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::MaterialId;
+use kms_domain::vocabulary::{KeyOrigin, MaterialId};
 use std::collections::BTreeSet;
 
 #[derive(Default, Clone)]
@@ -66,13 +66,19 @@ impl CiphertextsDecrypt {
         Ok(())
     }
 
-    /// Stops tracking materials that no region holds or that some copy lacks, since an owner may reimport
-    /// into only some regions. Also drops imported material that is pending again after the restore, since
+    /// Stops tracking materials that no region holds, and imported ones that some copy lacks, since an owner
+    /// may reimport into only some regions. Also drops imported material that is pending again after the restore, since
     /// its owner may delete it permanently.
     pub(crate) fn forget_lost(&mut self, regions: &[SimRegion]) {
         self.used_materials.retain(|(key, material)| {
             let is_held = |region: &SimRegion| region.state.material(key, material).is_some();
-            let lacks = |region: &SimRegion| region.has_multi_region(key) && !is_held(region);
+            let lacks = |region: &SimRegion| {
+                let is_imported = region
+                    .state
+                    .key(key)
+                    .is_some_and(|held| held.origin == KeyOrigin::External);
+                region.has_multi_region(key) && is_imported && !is_held(region)
+            };
             let waits = |region: &SimRegion| {
                 let held = region.state.key(key);
                 held.and_then(|held| held.imported_pending()) == Some(*material)
@@ -92,7 +98,10 @@ impl CiphertextsDecrypt {
                 material.is_some_and(|material| material.imported.is_some())
             };
             let is_older = regions.iter().any(|region| region.restored);
-            if (has_split_brain(regions) || is_older) && regions.iter().any(is_imported) {
+            if (has_split_brain(regions) || is_older)
+                && key.key_id.is_multi_region()
+                && regions.iter().any(is_imported)
+            {
                 continue;
             }
             // Material that only one region held is lost with that region's disks, or when the owner of a protected key

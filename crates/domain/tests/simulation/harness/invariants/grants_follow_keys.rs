@@ -1,6 +1,6 @@
 //! A grant of a protected key ends only if some region has revoked it, and never returns to a copy that knew of that.
-//! Once the regions have converged, all copies have the same grants. Every creation and revocation then holds,
-//! unless the region that made it was restored or, for a creation, the key was erased somewhere.
+//! Once the regions have converged, all copies have the same grants. A revocation then holds unless every
+//! copy that knew of it is gone. A creation holds unless its region was restored, or the key was erased somewhere.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use crate::released_levels::SHARED_GRANTS_LEVEL;
@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct GrantsFollowKeys {
     /// Each grant, with the incarnation of the region that created it.
     created: BTreeMap<(KeyName, GrantId), Incarnation>,
-    /// Each revoked grant, with the incarnation of a region that revoked it.
-    revoked: BTreeMap<(KeyName, GrantId), Incarnation>,
+    /// Each revoked grant, with the incarnations of the regions whose present copies have learned of that.
+    revoked: BTreeMap<(KeyName, GrantId), BTreeSet<Incarnation>>,
     erased: BTreeSet<KeyName>,
     /// Each tombstone that was removed together with its key, with the incarnation of the region that removed it.
     dropped: Vec<(EndedGrants, Incarnation)>,
@@ -30,11 +30,15 @@ impl Invariant for GrantsFollowKeys {
             return Ok(());
         }
 
-        let erased = key_changes(entry).filter(|(_, after)| after.is_none());
-        self.erased
-            .extend(erased.filter_map(|(before, _)| Some(before?.name)));
-
         let incarnation = entry.here.region().incarnation;
+        let erased = key_changes(entry).filter(|(_, after)| after.is_none());
+        for name in erased.filter_map(|(before, _)| Some(before?.name)) {
+            self.erased.insert(name);
+            for (_, informed) in self.revoked.iter_mut().filter(|((key, _), _)| *key == name) {
+                informed.remove(&incarnation);
+            }
+        }
+
         let is_received = matches!(entry.proposal.command, Command::AcceptGrant(_));
         for change in entry.changes {
             if let (Some(Row::EndedGrants(range)), None) = (&change.before, &change.after)
@@ -65,10 +69,10 @@ impl Invariant for GrantsFollowKeys {
                 (true, false) if self.created.insert((key, id), incarnation).is_some() => {
                     return Err(format!("{here} used the id of grant {id} again"));
                 }
-                (false, false) => drop(self.revoked.insert((key, id), incarnation)),
                 (false, true) if !self.revoked.contains_key(&(key, id)) => {
                     return Err(format!("{here} ended grant {id}, which no region has revoked"));
                 }
+                (false, _) => drop(self.revoked.entry((key, id)).or_default().insert(incarnation)),
                 _ => {}
             }
         }
@@ -89,7 +93,7 @@ impl Invariant for GrantsFollowKeys {
             let holds = |name: &KeyName| state.key(name).is_some_and(|key| !key.was_destroyed());
 
             for ((key, id), by) in &self.revoked {
-                let is_remembered = !has_restore || (is_current(by) && !self.erased.contains(key));
+                let is_remembered = !has_restore || by.iter().any(is_current);
                 if is_remembered && holds(key) && state.grant(key, id).is_some() {
                     return Err(format!("the revoked grant {id} on {key} is live in {here}"));
                 }

@@ -123,14 +123,20 @@ fn record(row: &Row) -> Result<Option<Record>, String> {
     })
 }
 
+/// A copy at the floor lacks the deactivations, and only the home has disputes, so the text leaves them out.
 fn account(row: &Account) -> Record {
+    let text = Account {
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
+        ..row.clone()
+    };
     Record {
         id: row.id.to_string(),
         revision: row.revision,
         home: row.home.clone(),
         deleted: row.status == AccountStatus::Deleted,
         creation_date: Some(row.creation_date),
-        text: format!("{row:?}"),
+        text: format!("{text:?}"),
     }
 }
 
@@ -144,6 +150,8 @@ fn access_key(row: &AccessKey) -> Result<Record, String> {
     }
     let text = AccessKey {
         secret: None,
+        deactivations: Vec::new(),
+        disputes: Vec::new(),
         ..row.clone()
     };
     Ok(Record {

@@ -1,4 +1,4 @@
-//! A partner erases its copy of a protected key only after the owner has deleted the key, or has released the copy while
+//! A partner erases its copy of a protected key only after the owner has deleted that version of the key, or has released the copy while
 //! it held every used material. No copy removes the row of a used material otherwise, so its id is never lost.
 //! A message schedules the owner's deletion only if it has completed one before, or once for each
 //! that a successor has scheduled. A successor deletes a key or releases a copy only after the owner's dismissal. Either of them
@@ -6,6 +6,7 @@
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::model::key::{Key, KeyName, Material};
+use kms_domain::model::multi_region::RecordStamp;
 use kms_domain::state::LossStatus;
 use kms_domain::vocabulary::{Incarnation, KeyReference, MaterialId, Timestamp};
 use kms_domain::{Command, Row};
@@ -13,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default, Clone)]
 pub(crate) struct ProtectedKeysAreSafe {
-    deleted: BTreeSet<KeyName>,
+    /// The newest record with which a site has deleted each key.
+    deleted: BTreeMap<KeyName, RecordStamp>,
     /// The used materials that a primary had while it released a copy.
     released: BTreeSet<(KeyName, MaterialId)>,
     /// How often successors have scheduled each key's deletion.
@@ -60,6 +62,11 @@ impl ProtectedKeysAreSafe {
         }
     }
 
+    fn record_deletion(&mut self, key: &Key) {
+        let newest = self.deleted.remove(&key.name).max(Some(stamp_of(key)));
+        self.deleted.extend(newest.map(|stamp| (key.name, stamp)));
+    }
+
     fn has_waited(&self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
         let earliest = self
             .earliest_deletion
@@ -78,6 +85,10 @@ impl ProtectedKeysAreSafe {
         *count += 1;
         *count <= self.scheduled_by_successor.get(&name).copied().unwrap_or(0)
     }
+}
+
+fn stamp_of(key: &Key) -> RecordStamp {
+    key.multi_region.as_ref().unwrap().stamp()
 }
 
 /// Whether this copy of `key` knows that the material has been current at some site.
@@ -143,11 +154,13 @@ impl Invariant for ProtectedKeysAreSafe {
                         && state.aliases_of_key(&name).next().is_none()
                 }
                 (true, None) if is_dismissed && !key.is_replica() && matches!(command, Command::Pulse(_)) => {
-                    self.deleted.insert(name);
+                    self.record_deletion(key);
                     self.has_waited(entry, name)
                 }
                 (true, None) => {
-                    self.deleted.contains(&name)
+                    self.deleted
+                        .get(&name)
+                        .is_some_and(|deleted| stamp_of(key) <= *deleted)
                         || removed.iter().all(|id| self.released.contains(&(name, *id)))
                 }
                 (false, Some(_)) => {
@@ -155,11 +168,12 @@ impl Invariant for ProtectedKeysAreSafe {
                         key.deletion.is_some() && before.is_some_and(|key| key.deletion.is_none());
                     !is_scheduled
                         || matches!(command, Command::ScheduleKeyDeletion(_))
-                        || self.deleted.contains(&name)
+                        || (self.deleted.contains_key(&name) && key.was_destroyed())
                         || self.count_scheduling_message(entry, name)
                 }
                 (false, None) => {
-                    let is_repeated = !self.deleted.insert(name);
+                    let is_repeated = self.deleted.contains_key(&name);
+                    self.record_deletion(key);
                     self.has_waited(entry, name) && (is_repeated || !key.is_replica())
                 }
             };

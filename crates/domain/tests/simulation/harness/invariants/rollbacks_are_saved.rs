@@ -5,13 +5,15 @@ use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::region::SimRegion;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{MultiRegion, RecordStamp, Role};
-use kms_domain::model::recovery::RolledBackChanges;
-use kms_domain::model::rows::Row;
+use kms_domain::model::rows::{Row, RowKey};
 use kms_domain::vocabulary::Epoch;
 use std::collections::BTreeMap;
 
 /// Whether automatic rotation is on, its period in days, and the number of on-demand rotations.
 type Settings = (bool, u32, u32);
+
+/// The rolled-back rotation setting, and the number of rolled-back rotations.
+type Saved = (Option<(bool, u32)>, u32);
 
 #[derive(Default, Clone)]
 pub(crate) struct RollbacksAreSaved {
@@ -51,23 +53,28 @@ impl RollbacksAreSaved {
         copy: &MultiRegion,
     ) -> Result<(), String> {
         let state = &entry.here.state;
-        // After several losses, or the deletion of a copy, replicated changes may be lost too.
+        let was_lost = was.role == Role::Primary && !was.unconfirmed && state.ended_by(&was.epoch).is_some();
+        if !was_lost || has_split_brain(entry.regions) {
+            return Ok(());
+        }
+
+        // After several losses, a restore or the deletion of a copy, replicated changes may be lost too. The takeover
+        // then shows which ones had survived.
         let losses = state.losses().map(|loss| loss.resolutions.len()).sum::<usize>();
-        if has_split_brain(entry.regions) {
-            return Ok(());
-        }
-        let was_lost = was.role == Role::Primary && state.ended_by(&was.epoch).is_some();
         let forgets = |region: &SimRegion| region.restored || region.state.tombstone(&before.name).is_some();
-        if !was_lost || losses != 1 || copy.takeovers.is_empty() || entry.regions.iter().any(forgets) {
-            return Ok(());
-        }
-        let saved: Option<&RolledBackChanges> = entry.changes.iter().find_map(|change| match &change.after {
-            Some(Row::Aside(rolled_back)) => Some(rolled_back.as_ref()),
-            _ => None,
-        });
+        let takeovers = copy
+            .takeovers
+            .iter()
+            .filter(|known| known.stamp.epoch == was.epoch);
+        let survived = takeovers.map(|known| known.stamp.shared_revision).max();
+        let replicated = if losses == 1 && !entry.regions.iter().any(forgets) {
+            survived.and(self.replicated.get(&(before.name, was.epoch.clone())).copied())
+        } else {
+            survived
+        };
+
         let own = settings(before);
-        let saved = saved.map_or((None, 0), |saved| (saved.rotation, saved.on_demand_rotations));
-        let replicated = self.replicated.get(&(before.name, was.epoch.clone())).copied();
+        let (earlier, saved) = saved_changes(entry, &before.name);
         let stamp = replicated.map(|shared_revision| RecordStamp {
             epoch: was.epoch.clone(),
             shared_revision,
@@ -75,9 +82,8 @@ impl RollbacksAreSaved {
         let Some(known) = stamp.and_then(|stamp| self.written.get(&(before.name, stamp))) else {
             return Ok(());
         };
-        let rotation = saved.0.map(|setting| (setting.automatic, setting.period_days));
         let wanted = ((known.0, known.1) != (own.0, own.1)).then_some((own.0, own.1));
-        if (rotation, saved.1) != (wanted, own.2 - known.2) {
+        if saved != (wanted.or(earlier.0), earlier.1 + own.2 - known.2) {
             return Err(format!(
                 "{} saved {saved:?} as rolled back for {}: it had {own:?}, and had replicated {known:?}",
                 entry.here.name, before.name.key_id
@@ -85,6 +91,26 @@ impl RollbacksAreSaved {
         }
         Ok(())
     }
+}
+
+/// The rolled-back changes of a key before and after the entry. Both are empty if the entry has not changed them.
+fn saved_changes(entry: &AppliedEntry<'_>, key: &KeyName) -> (Saved, Saved) {
+    let saved = |row: &Option<Row>| match row {
+        Some(Row::Aside(saved)) => {
+            let rotation = saved
+                .rotation
+                .map(|setting| (setting.automatic, setting.period_days));
+            (rotation, saved.on_demand_rotations)
+        }
+        _ => (None, 0),
+    };
+    let change = entry
+        .changes
+        .iter()
+        .find(|change| change.key == RowKey::Aside(*key));
+    change.map_or_else(Default::default, |change| {
+        (saved(&change.before), saved(&change.after))
+    })
 }
 
 const fn settings(key: &Key) -> Settings {

@@ -1,5 +1,7 @@
 //! Random imports, deletions and rotations, added to the workload of protected keys.
 
+use crate::released_levels::MANAGEMENT_LEVEL;
+use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::protected_keys::{run_randomly_with, run_seed, run_seeds};
 use crate::simulation::recovery::site_changes::Coverage;
@@ -10,7 +12,8 @@ fn imported_keys_keep_the_invariants_and_converge() {
     run_seeds(|world| run_randomly_with(world, change_imports));
 }
 
-/// These seeds lose or restore a site at rare moments, which the default seeds do not reach.
+/// These seeds lose or restore a site at rare moments, which the default seeds do not reach. They do so only at the
+/// level at which they were found, because a later one sends more messages.
 #[test]
 fn sites_converge_in_rare_orders() {
     for (seed, fingerprint) in [
@@ -23,7 +26,13 @@ fn sites_converge_in_rare_orders() {
         (7_101, 0x997c_559a_624f_3011),
     ] {
         let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
-        run_seed(seed, &mut workload, &mut Coverage::default()).assert_history(fingerprint);
+        run_seed(
+            Levels::fixed(MANAGEMENT_LEVEL),
+            seed,
+            &mut workload,
+            &mut Coverage::default(),
+        )
+        .assert_history(fingerprint);
     }
 }
 

@@ -16,7 +16,7 @@ use kms_domain::model::kmip::{ChangeKmipObject, KmipObject};
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::setting::{Setting, Value};
 use kms_domain::state::Resolved;
-use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, KmipState};
+use kms_domain::vocabulary::{AccessKeyId, IamId, IamKind, KmipState, Principal};
 use kms_domain::{Command, KmsError, Operation, Reply, State};
 use std::collections::BTreeSet;
 
@@ -76,13 +76,13 @@ pub(super) struct Fixture {
 }
 
 /// An identity-based policy with one statement.
-pub(super) fn policy(effect: &str, action: &str) -> Value {
+pub(crate) fn policy(effect: &str, action: &str) -> Value {
     Value::Policy(
         format!(r#"{{"Statement":{{"Effect":"{effect}","Action":"iam:{action}","Resource":"*"}}}}"#).into(),
     )
 }
 
-pub(super) fn inline(name: &str) -> Setting {
+pub(crate) fn inline(name: &str) -> Setting {
     Setting::InlinePolicy(name.to_owned())
 }
 
@@ -93,7 +93,7 @@ fn trust_policy(allows: bool) -> Value {
     Value::Policy(format!(r#"{{"Statement":{statement}}}"#).into())
 }
 
-pub(super) fn create(world: &mut World, kind: IamKind, name: &str, settings: &[(Setting, Value)]) -> IamId {
+pub(crate) fn create(world: &mut World, kind: IamKind, name: &str, settings: &[(Setting, Value)]) -> IamId {
     let id = IamId::from_random(kind, world.prng.bytes());
     let home = &world.regions[0];
     let mut row = IamResource::new(
@@ -113,7 +113,7 @@ pub(super) fn create(world: &mut World, kind: IamKind, name: &str, settings: &[(
     id
 }
 
-pub(super) fn put(
+pub(crate) fn put(
     world: &mut World,
     here: usize,
     id: IamId,
@@ -146,7 +146,7 @@ pub(super) fn create_linked_key(world: &mut World) -> KeyName {
     key
 }
 
-fn create_object(world: &mut World) -> KeyName {
+pub(crate) fn create_object(world: &mut World) -> KeyName {
     let mut command = creation(world, 0, "");
     command.object.state = KmipState::Active;
     command
@@ -161,7 +161,7 @@ fn create_object(world: &mut World) -> KeyName {
     name
 }
 
-fn change_object(state: &State, name: KeyName, change: impl FnOnce(&mut KmipObject)) -> Command {
+pub(crate) fn change_object(state: &State, name: KeyName, change: impl FnOnce(&mut KmipObject)) -> Command {
     let (key, object) = state.kmip_object(&name).unwrap();
     let mut object = object.clone();
     change(&mut object);
@@ -195,11 +195,31 @@ fn is_allowed(state: &State, caller: Caller, action: Action, resource: Resource)
     evaluate(state, &request).verdict == Verdict::Allow
 }
 
+/// Whether the user `app` may call an IAM action.
+pub(crate) fn user_may(state: &State, user: IamId, action: &'static str) -> bool {
+    let principal: Principal = USER_ARN.parse().unwrap();
+    let account = Resource::Account(principal.account());
+    is_allowed(
+        state,
+        Caller::KmipClient { principal, user },
+        Action::Iam(action),
+        account,
+    )
+}
+
+/// A key policy that allows everything, or everything but Decrypt.
+pub(crate) fn key_policy(allows_decrypt: bool) -> String {
+    let deny = r#"{"Statement":[
+        {"Effect":"Allow","Principal":"*","Action":"kms:*","Resource":"*"},
+        {"Effect":"Deny","Principal":"*","Action":"kms:Decrypt","Resource":"*"}]}"#;
+    if allows_decrypt { "" } else { deny }.to_owned()
+}
+
 fn administrator() -> Caller {
     Caller::Administrator("arn:aws:iam::111122223333:user/admin".parse().unwrap())
 }
 
-fn may_use(state: &State, name: KeyName, operation: Operation) -> bool {
+pub(crate) fn may_use(state: &State, name: KeyName, operation: Operation) -> bool {
     let resolved = Resolved {
         key: state.key(&name).unwrap().clone(),
         arn: state.key_arn(&name).unwrap(),
@@ -332,10 +352,7 @@ impl Fixture {
     }
 
     fn command(&self, state: &State, permission: Permission, grants: bool) -> Result<Command, KmsError> {
-        let deny = r#"{"Statement":[
-            {"Effect":"Allow","Principal":"*","Action":"kms:*","Resource":"*"},
-            {"Effect":"Deny","Principal":"*","Action":"kms:Decrypt","Resource":"*"}]}"#;
-        let policy = if grants { "" } else { deny }.to_owned();
+        let policy = key_policy(grants);
 
         Ok(match (permission, grants) {
             (AccessKey, enabled) => Command::SetAccessKeyStatus(SetAccessKeyStatus {
@@ -394,16 +411,7 @@ impl Fixture {
     }
 
     pub(super) fn user_may(&self, state: &State, action: &'static str) -> bool {
-        let caller = Caller::KmipClient {
-            principal: USER_ARN.parse().unwrap(),
-            user: self.user,
-        };
-        is_allowed(
-            state,
-            caller,
-            Action::Iam(action),
-            Resource::Account(self.protected.account),
-        )
+        user_may(state, self.user, action)
     }
 
     pub(super) fn is_given(&self, state: &State, permission: Permission) -> bool {

@@ -1,0 +1,72 @@
+//! The fields that the newest feature level has added to messages. A node at the floor rejects a message or a log
+//! entry that has one of them.
+
+use super::AnyShipment;
+use crate::feature_level::{CANCELLATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL};
+use crate::model::key::Key;
+use crate::model::multi_region::{IdentityRecord, ShipmentBody};
+use crate::model::setting::Setting;
+use crate::{Command, Row};
+
+impl<M> AnyShipment<M> {
+    /// Removes the fields that a receiver at `level` cannot read. Its receipt then has no such field either.
+    pub fn fit_level(&mut self, level: u32) {
+        match self {
+            Self::Key(shipment) if level < CANCELLATIONS_LEVEL => {
+                if let ShipmentBody::Record { record, .. } = &mut shipment.body
+                    && let Some(settings) = record
+                        .linked
+                        .as_mut()
+                        .and_then(|linked| linked.protected.as_mut())
+                {
+                    settings.scheduled_by.clear();
+                }
+            }
+            Self::Identity(shipment) if level < IDENTIFIED_STATUS_LEVEL => match &mut shipment.record {
+                IdentityRecord::Account(record) => record.deactivations.clear(),
+                IdentityRecord::AccessKey(record) => record.deactivations.clear(),
+                IdentityRecord::IamResource(_) => {}
+            },
+            _ => {}
+        }
+    }
+}
+
+impl Command {
+    /// The feature level that the command's fields need, if that is above the floor.
+    pub fn level_of_fields(&self) -> Option<u32> {
+        match self {
+            Self::AcceptShipment(shipment) => match &shipment.body {
+                ShipmentBody::Record { record, .. } if !record.deletion_id().is_empty() => {
+                    Some(CANCELLATIONS_LEVEL)
+                }
+                _ => None,
+            },
+            Self::NoteReceipt(receipt) if !receipt.cancelled.is_empty() => Some(CANCELLATIONS_LEVEL),
+            Self::AcceptIdentity(shipment) if !shipment.record.deactivations().is_empty() => {
+                Some(IDENTIFIED_STATUS_LEVEL)
+            }
+            Self::SettleDisputes(settle) if settle.setting == Some(Setting::Status) => {
+                Some(IDENTIFIED_STATUS_LEVEL)
+            }
+            Self::RewrapSecrets(rewrap) => rewrap.rows.iter().find_map(|row| level_of_row(&row.read)),
+            Self::RecoverKey(recovery) => level_of_key(&recovery.key),
+            _ => None,
+        }
+    }
+}
+
+fn level_of_row(row: &Row) -> Option<u32> {
+    match row {
+        Row::Key(key) => level_of_key(key),
+        Row::AccessKey(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
+            Some(IDENTIFIED_STATUS_LEVEL)
+        }
+        _ => None,
+    }
+}
+
+fn level_of_key(key: &Key) -> Option<u32> {
+    let link = key.link()?;
+    (!link.scheduled_by.is_empty() || !link.cancelled.is_empty()).then_some(CANCELLATIONS_LEVEL)
+}
