@@ -8,6 +8,7 @@
 //! upgrade from the floor. [`crate::settings`] lists the environment variables, and docs/internals/testing.md
 //! gives an overview.
 
+mod every_history;
 mod every_order;
 mod fault_detection;
 pub(crate) mod harness;

@@ -1,0 +1,133 @@
+//! A search of every short history of callers' and operators' events, on the real state machine. After each
+//! history, all faults end and the [oracle](kms_oracle) judges the promises.
+//!
+//! The connected sites run until they are idle after each event. That leaves out the order of messages, which
+//! [`super::every_order`] covers, and lets this search go deeper.
+
+mod history;
+mod known_faults;
+mod subject;
+
+use crate::settings::{history_events_max, newest_level};
+use history::{Event, History, Layout};
+use kms_oracle::Violation;
+use std::cmp::Ordering;
+use subject::Kind;
+
+/// The histories that one search visits.
+#[derive(Debug, Clone, Copy)]
+struct Search {
+    layout: Layout,
+    kind: Kind,
+    level: u32,
+    events_max: usize,
+}
+
+/// The result of a search.
+#[derive(Default)]
+struct Findings {
+    histories: usize,
+    /// The histories that break a promise, shortest first. They are not extended.
+    broken: Vec<(Vec<Event>, Violation)>,
+    /// The number of histories that need the exception for forgotten calls. They are not extended either.
+    excused: usize,
+}
+
+impl Search {
+    fn run(self) -> Findings {
+        let mut findings = Findings::default();
+        self.visit(History::first(self.layout, self.kind, self.level), &mut findings);
+        findings.broken.sort_by_key(|(events, _)| events.len());
+        findings
+    }
+
+    fn visit(&self, mut history: History, findings: &mut Findings) {
+        findings.histories += 1;
+        if let Err(violation) = history.judge() {
+            if history.is_excused() {
+                findings.excused += 1;
+            } else {
+                findings.broken.push((history.events.clone(), violation));
+            }
+            return;
+        }
+
+        // Only a waiting period shows what a site does before the faults end, so a full history may end with one more.
+        history.take_backups();
+        let events = match history.events.len().cmp(&self.events_max) {
+            Ordering::Less => history.next_events(self.kind.calls()),
+            Ordering::Equal => vec![Event::Wait],
+            Ordering::Greater => Vec::new(),
+        };
+        for event in events {
+            if let Some(next) = history.then(event) {
+                self.visit(next, findings);
+            }
+        }
+    }
+}
+
+/// Searches both installations. Each event has about twice as many choices with three sites, so those histories
+/// are shorter.
+fn assert_promises_hold(kind: Kind, events_max: usize) {
+    for (layout, events_max) in [
+        (Layout::TwoSitesAndWitness, events_max),
+        (Layout::ThreeSites, (events_max - 1).min(4)),
+    ] {
+        let level = newest_level();
+        let search = Search {
+            layout,
+            kind,
+            level,
+            events_max,
+        };
+        let findings = search.run();
+        eprintln!(
+            "{search:?}: {} histories, {} excused",
+            findings.histories, findings.excused
+        );
+
+        for (events, violation) in findings.broken.iter().take(20) {
+            eprintln!("{violation}: {events:?}");
+        }
+        assert_eq!(findings.broken.len(), 0, "histories of {kind:?} break a promise");
+    }
+}
+
+/// Only the state of a protected key gets the longest histories.
+fn shorter_events_max() -> usize {
+    history_events_max().min(5)
+}
+
+#[test]
+fn promises_hold_for_the_state_of_a_protected_key() {
+    assert_promises_hold(Kind::Key, history_events_max());
+}
+
+#[test]
+fn promises_hold_for_the_material_of_a_protected_key() {
+    for kind in [Kind::RotatedKey, Kind::ImportedMaterial] {
+        assert_promises_hold(kind, shorter_events_max());
+    }
+}
+
+#[test]
+fn promises_hold_for_the_permissions_of_a_protected_key() {
+    for kind in [Kind::Grant, Kind::AdjacentGrant, Kind::KeyPolicy] {
+        assert_promises_hold(kind, shorter_events_max());
+    }
+}
+
+#[test]
+fn promises_hold_for_identities() {
+    for kind in [Kind::AccessKey, Kind::Account, Kind::UserPolicy] {
+        assert_promises_hold(kind, shorter_events_max());
+    }
+}
+
+#[test]
+fn promises_hold_for_multi_region_keys_and_kmip_objects() {
+    for kind in [Kind::MultiRegionKey, Kind::KmipObject] {
+        assert_promises_hold(kind, shorter_events_max());
+    }
+}
