@@ -1,5 +1,5 @@
-//! The callers of a protected account in the first two regions. At the end, each of the two must decrypt everything for
-//! the other, except under the keys that were disabled.
+//! The callers of a protected account in the first two regions. They use each new key, and disable some or schedule and
+//! cancel their deletion. At the end, the [oracle](kms_oracle) judges what each of the two regions serves.
 
 use crate::chaos::history::Finding;
 use crate::chaos::roster::Roster;
@@ -8,6 +8,7 @@ use kms_harness::aws_client::{AwsClient, Credentials, signer};
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::Cluster;
 use kms_harness::wait::until;
+use kms_oracle::{Access, MaterialId, Oracle, Report, Told};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +23,17 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_GROWTH: Duration = Duration::from_millis(30);
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 
+/// Stands for the material of a key's only ciphertext.
+const MATERIAL: MaterialId = [0; 32];
+
+/// A key, and what its callers were told. The oracle's site 0 is the key's owner.
 struct Message {
     owner: String,
+    key: Value,
     ciphertext: Value,
-    is_revoked: bool,
+    oracle: Oracle,
+    /// Whether its deletion was scheduled, and definitely cancelled.
+    is_cancelled: bool,
 }
 
 /// The callers' credentials, and what they have been promised.
@@ -100,54 +108,137 @@ impl ProtectedLoad {
         call("RotateKeyOnDemand", json!({ "KeyId": key })).await?;
         let ciphertext =
             call("Encrypt", json!({"KeyId": key, "Plaintext": PLAINTEXT})).await?["CiphertextBlob"].take();
-        let is_revoked = round % 4 == 3;
-        if is_revoked {
-            call("DisableKey", json!({ "KeyId": key })).await?;
+
+        let mut oracle = Oracle::new(2);
+        for told in [
+            Told::Given(Access::Existence),
+            Told::Given(Access::Use),
+            Told::Encrypted(MATERIAL),
+        ] {
+            oracle.tell(0, told);
         }
+
+        let mut is_cancelled = false;
+        for (operation, effects) in later_calls(round) {
+            let is_acknowledged = call(operation, json!({ "KeyId": key })).await.is_ok();
+            if !is_acknowledged {
+                effects.iter().for_each(|told| oracle.may_have_told(0, *told));
+                break;
+            }
+            effects.iter().for_each(|told| oracle.tell(0, *told));
+            is_cancelled = *operation == "CancelKeyDeletion";
+        }
+
+        // A fault may have moved the clocks past the end of a waiting period.
+        oracle.wait();
         self.messages.lock().await.push(Message {
             owner: owner.to_owned(),
+            key,
             ciphertext,
-            is_revoked,
+            oracle,
+            is_cancelled,
         });
         Ok(())
     }
 
     /// Returns the number of keys, and the first one that a region does not serve as promised.
     pub async fn check(&self) -> (usize, Option<Finding>) {
-        let messages = self.messages.lock().await;
-        for (turn, message) in messages.iter().enumerate() {
-            for region in &self.regions {
-                let expected = if !message.is_revoked {
-                    PLAINTEXT
-                } else if *region == message.owner {
-                    "DisabledException"
-                } else {
-                    "is standing in"
-                };
-                let checked = until(expected, SETTLED, || async {
-                    let response = self
-                        .send(
-                            (region, turn),
-                            &message.owner,
-                            "Decrypt",
-                            json!({"CiphertextBlob": message.ciphertext}),
-                        )
-                        .await?;
-                    ensure!(
-                        response.to_string().contains(expected),
-                        "{region} for {}: {response}",
-                        message.owner
-                    );
-                    Ok(())
-                });
-                if let Err(error) = checked.await {
-                    return (
-                        turn,
-                        Some(Finding::broken("both partners serve a protected key", &error)),
-                    );
-                }
+        let mut messages = self.messages.lock().await;
+        for (turn, message) in messages.iter_mut().enumerate() {
+            if let Err(error) = self.check_key(message, turn).await {
+                return (
+                    turn,
+                    Some(Finding::broken("both partners serve a protected key", &error)),
+                );
             }
         }
         (messages.len(), None)
+    }
+
+    async fn check_key(&self, message: &mut Message, turn: usize) -> anyhow::Result<()> {
+        self.await_promises(message, turn).await?;
+        if !message.is_cancelled {
+            return Ok(());
+        }
+
+        // Only an enabled key shows that both regions still have its material.
+        until("EnableKey", SETTLED, || async {
+            let (owner, request) = (&message.owner, json!({"KeyId": message.key}));
+            let response = self.send((owner, turn), owner, "EnableKey", request).await?;
+            ensure!(response["__type"].is_null(), "{response}");
+            Ok(())
+        })
+        .await?;
+        message.oracle.tell(0, Told::Given(Access::Use));
+        self.await_promises(message, turn).await
+    }
+
+    async fn await_promises(&self, message: &Message, turn: usize) -> anyhow::Result<()> {
+        until("the promises to hold", SETTLED, || async {
+            let reports = self.reports(message, turn).await?;
+            let verdict = message.oracle.judge(&reports);
+            verdict.with_context(|| format!("{}: {reports:?}", message.key))
+        })
+        .await
+    }
+
+    /// Returns what a caller can learn of the key in each region. Only its owner describes a key that is not enabled, and
+    /// missing material shows as an unexpected refusal.
+    async fn reports(&self, message: &Message, turn: usize) -> anyhow::Result<Vec<(usize, Report)>> {
+        let owner = &message.owner;
+        let described = self
+            .send((owner, turn), owner, "DescribeKey", json!({"KeyId": message.key}))
+            .await?;
+        if described["__type"] == "NotFoundException" {
+            return Ok(vec![(0, Report::default())]);
+        }
+        let state = described["KeyMetadata"]["KeyState"]
+            .as_str()
+            .with_context(|| described.to_string())?;
+
+        let mut reports = Vec::new();
+        for region in &self.regions {
+            let request = json!({"CiphertextBlob": message.ciphertext});
+            let response = self.send((region, turn), owner, "Decrypt", request).await?;
+            let refusal = match state {
+                _ if region != owner => "is standing in",
+                "PendingDeletion" => "KMSInvalidStateException",
+                _ => "DisabledException",
+            };
+            let is_usable = response["Plaintext"] == PLAINTEXT;
+            ensure!(
+                is_usable || response.to_string().contains(refusal),
+                "{region} for {owner}: {response}"
+            );
+
+            let access = [
+                is_usable.then_some(Access::Use),
+                (state != "PendingDeletion").then_some(Access::Existence),
+            ];
+            let report = Report {
+                accepts_changes: true,
+                given: Some(access.into_iter().flatten().collect()),
+                materials: vec![MATERIAL],
+                ..Report::default()
+            };
+            reports.push((usize::from(region != owner), report));
+        }
+        Ok(reports)
+    }
+}
+
+/// The calls that follow the encryption in this round, and what each tells its caller.
+const fn later_calls(round: usize) -> &'static [(&'static str, &'static [Told])] {
+    const DISABLED: Told = Told::Revoked(Access::Use);
+    match round % 4 {
+        1 => &[
+            (
+                "ScheduleKeyDeletion",
+                &[DISABLED, Told::Revoked(Access::Existence)],
+            ),
+            ("CancelKeyDeletion", &[Told::Given(Access::Existence)]),
+        ],
+        3 => &[("DisableKey", &[DISABLED])],
+        _ => &[],
     }
 }
