@@ -62,9 +62,21 @@ impl ProtectedKeysAreSafe {
         }
     }
 
-    fn record_deletion(&mut self, key: &Key) {
-        let newest = self.deleted.remove(&key.name).max(Some(stamp_of(key)));
-        self.deleted.extend(newest.map(|stamp| (key.name, stamp)));
+    fn record_deletion(&mut self, name: KeyName, stamp: RecordStamp) {
+        let newest = self.deleted.remove(&name).max(Some(stamp));
+        self.deleted.extend(newest.map(|stamp| (name, stamp)));
+    }
+
+    /// Records the deletions of an owner that was restored from before it protected the key.
+    fn record_ordinary_deletions(&mut self, entry: &AppliedEntry<'_>) {
+        for change in entry.changes {
+            if let (Some(Row::Key(key)), None) = (&change.before, &change.after)
+                && key.multi_region.is_none()
+                && let Some(ended) = entry.here.state.tombstone(&key.name)
+            {
+                self.record_deletion(key.name, ended.stamp.clone());
+            }
+        }
     }
 
     fn has_waited(&self, entry: &AppliedEntry<'_>, name: KeyName) -> bool {
@@ -125,6 +137,8 @@ impl Invariant for ProtectedKeysAreSafe {
         {
             return Err(format!("the witness {here} stored a key or an identity"));
         }
+
+        self.record_ordinary_deletions(entry);
         for (before, after) in key_changes(entry) {
             let Some(key) = after.or(before).filter(|key| key.owner().is_some()) else {
                 continue;
@@ -154,7 +168,7 @@ impl Invariant for ProtectedKeysAreSafe {
                         && state.aliases_of_key(&name).next().is_none()
                 }
                 (true, None) if is_dismissed && !key.is_replica() && matches!(command, Command::Pulse(_)) => {
-                    self.record_deletion(key);
+                    self.record_deletion(name, stamp_of(key));
                     self.has_waited(entry, name)
                 }
                 (true, None) => {
@@ -173,7 +187,7 @@ impl Invariant for ProtectedKeysAreSafe {
                 }
                 (false, None) => {
                     let is_repeated = self.deleted.contains_key(&name);
-                    self.record_deletion(key);
+                    self.record_deletion(name, stamp_of(key));
                     self.has_waited(entry, name) && (is_repeated || !key.is_replica())
                 }
             };
