@@ -336,10 +336,10 @@ groups:
       - alert: KmsRevocationsUnchecked
         expr: max by (region) (kms_partners_unchecked) > 0
         for: 1m
-        labels: { severity: warning }
+        labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.region }} may accept credentials and keys that its stand-in partner has revoked."
-          runbook: "Run `kmsctl status`, and repeat recent revocations in this region: docs/guides/one-endpoint.md."
+          summary: "{{ $labels.region }} and its stand-in partner may not know of each other's revocations."
+          runbook: "Run `kmsctl status`, and bring back the partner or another region: docs/guides/one-endpoint.md."
       - alert: KmsStandInIncomplete
         expr: max by (region) (kms_stand_in_incomplete) > 0
         for: 5m

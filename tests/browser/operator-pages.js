@@ -150,9 +150,10 @@ await scenario(async (tools) => {
     await see(page.getByRole("table", { name: "Blocks" }), HOSTILE);
     await check(page, "operator-blocks");
     await page.getByRole("button", { name: new RegExp(`^Remove.* in ${OTHER}`) }).click();
-    await terminal.confirm("Remove a block", `context ${OTHER}`);
-    await see(page, `no longer blocked in ${OTHER}`);
-    assert.deepEqual([await blocked(HOME), await blocked(OTHER)], [[user.arn], []]);
+    for (const region of [OTHER, HOME]) await terminal.confirm("Remove a block", `context ${region}`);
+    await see(page, `no longer blocked in ${HOME}`);
+    assert.deepEqual([await blocked(HOME), await blocked(OTHER)], [[], []]);
+    await kmsctl("-c", HOME, "blocks", "add", user.arn, "--this-region", "--reason", "test");
   });
 
   await step("a page can neither swap a shown change nor control the terminal", async () => {

@@ -170,7 +170,7 @@ def seed_principals() -> None:
         (STAND_IN, "blocked-there"),
         (LOST, "harmless-block"),
     ]:
-        kmsctl("-c", region, "blocks", "add", user(name), "--reason", "test")
+        kmsctl("-c", region, "blocks", "add", user(name), "--this-region", "--reason", "test")
 
 
 def seed_keys() -> None:
@@ -323,13 +323,9 @@ def seed() -> None:
     found = {
         (finding["Effect"], finding["Code"]) for finding in saved["report"]["Findings"]
     }
-    expected = {
-        *itertools.product(
-            ["fails", "gains_access"], ["key_state", "iam_policy", "grant"]
-        ),
-        *itertools.product(["fails"], ["single_region_key", "no_replica", "alias", "block"]),
-        ("gains_access", "unlinked_key"),
-    }
+    # No call gains access, because the stand-in also enforces the lost region's state, policy and grants.
+    codes = ["key_state", "iam_policy", "grant", "single_region_key", "no_replica", "alias", "block"]
+    expected = {("fails", code) for code in codes}
     assert found == expected, (found ^ expected, saved["report"])
     assert saved["report"]["Samples"] > 1000, (
         "the samples fit in one page for each region"

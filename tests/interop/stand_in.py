@@ -132,7 +132,7 @@ def outcome(kms: Any, operation: str, key_id: str, context: dict[str, str], ciph
 
 
 def compare() -> None:
-    """Under random policies, the stand-in allows a call only if the key is shared and a direct call is allowed."""
+    """Under random policies, the stand-in allows a call only if the key is shared and both regions would allow it."""
     prepare()
     administrator, iam = direct(STAND_IN), client("iam", STAND_IN, STAND_IN)
     resources = ["*"] + [f"arn:aws:kms:{region}:{ACCOUNT}:key/*" for region in (ADDRESSED, STAND_IN, "*")]
@@ -154,7 +154,8 @@ def compare() -> None:
             as_direct = outcome(direct(STAND_IN, caller), operation, references(key, STAND_IN)[form], context, blob)
             as_stand_in = outcome(diverted(caller), operation, reference, context, blob)
             is_shared = key == "linked" or (key == "unlinked" and "alias/" not in reference)
-            expected = "allowed" if is_shared and as_direct == "allowed" else RETRYABLE
+            as_addressed = is_shared and outcome(direct(ADDRESSED, caller), operation, reference, context, blob)
+            expected = "allowed" if as_direct == as_addressed == "allowed" else RETRYABLE
             assert as_stand_in == expected, (seed, caller, operation, key, reference, as_direct, as_stand_in, own, of_key)
             seen[as_direct, as_stand_in] += 1
     assert seen.keys() == {("allowed", "allowed"), ("allowed", RETRYABLE), (DENIED, RETRYABLE)}, seen

@@ -60,7 +60,7 @@ impl<Q> Rule<Q> {
 
     /// Whether a starting node delays the call until it has fetched the revocation lists.
     pub(crate) fn awaits_revocations(&self) -> bool {
-        self.role == Role::Operator && !rules::REPAIRS.contains(&self.name)
+        !rules::REPAIRS.contains(&self.name)
     }
 
     /// Whether a node accepts the call while its region is below the floor.

@@ -72,7 +72,10 @@ impl AdminCall {
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
             let of = resolve_identity(state, &request.who)?;
-            if request.lift_partners {
+            if request.all_regions && state.has_parcels() {
+                return Ok(AuthorizedChange::new(allowed, Command::UnblockEverywhere(of)));
+            }
+            if request.lift_partners || request.all_regions {
                 return Ok(AuthorizedChange::new(allowed, Command::LiftBlocks(of)));
             }
             if state.block(&of).is_none()
@@ -92,14 +95,26 @@ impl AdminCall {
             }
             Ok(AuthorizedChange::new(allowed, Command::UnblockIdentity(of)))
         };
-        self.change(&request, decide).await?;
+        let changed = self.change(&request, decide).await?;
         tracing::warn!(
             operator = self.operator(),
             who = request.who,
             "unblocked an identity in this region"
         );
         self.replication.copy_blocks_to_peers(COPY_TIMEOUT).await;
-        Ok(v1::UnblockIdentityResponse {})
+
+        let before = changed.allowed.state();
+        let of = resolve_identity(before, &request.who)?;
+        let was_absent = !changed.is_repeated
+            && before.block(&of).is_none()
+            && self.copied_blocks(before).all(|copy| copy.block.of != of);
+        let partners = before
+            .partnerships()
+            .filter(|_| request.all_regions && !was_absent);
+        Ok(v1::UnblockIdentityResponse {
+            partners: partners.map(|row| row.partner.to_string()).collect(),
+            was_absent,
+        })
     }
 
     pub(crate) async fn list_blocks(

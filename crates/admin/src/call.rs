@@ -98,6 +98,9 @@ impl AdminCall {
             now: &|| self.clock.now(),
         };
         let changed = commit_change(&self.raft, &change, |authorizer| authorizer.region(), decide).await?;
+        self.replication
+            .await_majority(changed.log_index, change.deadline)
+            .await;
         self.replication.await_partners(None, change.deadline).await;
         Ok(changed)
     }

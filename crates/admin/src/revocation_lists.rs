@@ -5,13 +5,26 @@ use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use kms_platform::tls::ListenerTls;
 use kms_proto::admin::v1;
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
+
+/// How long the call waits for the region to store the lists. They apply on this node in any case.
+const SHARING_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl AdminCall {
     pub(crate) async fn install_revocation_lists(
         &self,
         request: v1::InstallRevocationListsRequest,
     ) -> Result<v1::InstallRevocationListsResponse, OperationError> {
-        install_revocation_lists(self.tls.clone(), request).await
+        let installed = install_revocation_lists(self.tls.clone(), request).await;
+
+        // A site that is down fetches the lists from the state of this region, perhaps as soon as the call returns.
+        if self.raft.has_quorum() {
+            let now = Some(Instant::now());
+            let mut shared_at = self.tls.lists_shared_at.subscribe();
+            let _ = timeout(SHARING_WAIT_MAX, shared_at.wait_for(|at| *at >= now)).await;
+        }
+        installed
     }
 }
 

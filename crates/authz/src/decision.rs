@@ -22,6 +22,8 @@ pub enum Reason {
     PolicyMissing,
     /// Denied: a setting is disputed since a failover, and the returning region's value denies the request.
     Disputed,
+    /// Denied: this region stands in for another, whose own copy of the multi-Region key does not allow the request.
+    AddressedRegion,
     /// Denied: the resource belongs to another account, which does not grant the caller access.
     OtherAccount,
     /// Denied: the caller's credentials are no longer valid. The access key is unknown or inactive, its user

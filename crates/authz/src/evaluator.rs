@@ -1,6 +1,7 @@
 //! Evaluates a request in three steps: checks that the caller is valid, handles administrators and operators,
 //! and then applies policies and grants.
 
+use crate::addressed_region::enforce_addressed_settings;
 use crate::disputes::{enforce_disputes, iam_records, returned_states};
 use crate::facts::{FactCache, RequestFacts};
 use crate::grants::find_grantee;
@@ -13,6 +14,7 @@ use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::identity::{AccessKeyStatus, AccountStatus};
 use kms_domain::model::key::Key;
+use kms_domain::model::peer_keys::PeerKey;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal, RegionName};
 use kms_domain::{Guard, Operation, State};
 use kms_policy::{
@@ -27,6 +29,7 @@ pub fn evaluate(state: &State, request: &Request<'_>) -> Decision {
     if state.has_disputes() {
         enforce_disputes(state, request, &mut decision);
     }
+    enforce_addressed_settings(state, request, &mut decision);
     decision
 }
 
@@ -68,6 +71,16 @@ fn current_policies_read(state: &State, caller: &Caller, key: &Key, condition_ke
 
 /// Evaluates a request. If `key_policy` is given, it replaces the policy of the requested key.
 pub(crate) fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Document>) -> Decision {
+    evaluate_as(state, request, key_policy, None)
+}
+
+/// Like [`evaluate_with`]. With `peer_key`, the request is evaluated in that copy's region, with its aliases and grants.
+pub(crate) fn evaluate_as(
+    state: &State,
+    request: &Request<'_>,
+    key_policy: Option<&Document>,
+    peer_key: Option<&PeerKey>,
+) -> Decision {
     let caller = &request.context.caller;
     let mut depended_on = Guard::default();
     let identity = Identity::of(state, caller, &mut depended_on);
@@ -76,6 +89,7 @@ pub(crate) fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Op
         state,
         request,
         key_policy,
+        peer_key,
     };
     let mut reasons: Vec<Reason> = match (denial, identity) {
         (Some(denial), _) => request.resources.iter().map(|_| denial).collect(),
@@ -213,6 +227,7 @@ struct Evaluation<'a> {
     state: &'a State,
     request: &'a Request<'a>,
     key_policy: Option<&'a Document>,
+    peer_key: Option<&'a PeerKey>,
 }
 
 impl Evaluation<'_> {
@@ -362,7 +377,12 @@ impl Evaluation<'_> {
         };
         let grant = key.and_then(|key| self.find_grant(key, id, grantee));
 
-        let region = deciding_region(request, resource);
+        let region = self
+            .peer_key
+            .map_or_else(|| deciding_region(request, resource), |copy| &copy.region);
+        let peer_key = self
+            .peer_key
+            .filter(|copy| key.is_some_and(|key| !copy.is_linked_with(key)));
         let services = ServicePrincipals::of(state, request.context, region);
         let facts = RequestFacts {
             state,
@@ -370,6 +390,7 @@ impl Evaluation<'_> {
             identity,
             resource,
             region,
+            aliases: peer_key.map(|copy| &copy.aliases),
             caller: (principal.arn(), id),
             service_names: &services.own,
             cache: FactCache::default(),
@@ -447,7 +468,10 @@ impl Evaluation<'_> {
     /// unique id of the caller's user or role, and `user_or_role` says which of the two that is.
     fn find_grant(&self, key: &Key, id: &str, user_or_role: Grantee) -> Option<Grantee> {
         // Most keys have no grants, which saves building the caller's names.
-        if self.request.grant.is_none() && self.state.grant_count_on(&key.name) == 0 {
+        if self.request.grant.is_none()
+            && self.peer_key.is_none()
+            && self.state.grant_count_on(&key.name) == 0
+        {
             return None;
         }
 
@@ -460,7 +484,8 @@ impl Evaluation<'_> {
             None => [id, principal.arn(), &root],
         };
 
-        let grantee = match find_grantee(self.state, self.request, key.name, &grantees)? {
+        let region = self.peer_key.map(|copy| &copy.region);
+        let grantee = match find_grantee(self.state, self.request, (key.name, region), &grantees)? {
             named if named == root => Grantee::Account,
             named if Some(named) == session.as_deref() => Grantee::Session,
             _ => user_or_role,

@@ -16,10 +16,11 @@ use kms_domain::model::key::Key;
 use kms_domain::model::multi_region::Role;
 use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::time::DAY_MS;
-use kms_domain::vocabulary::{IamKind, KeyOrigin, RegionName, Timestamp};
+use kms_domain::vocabulary::{AliasName, IamKind, KeyOrigin, RegionName, Timestamp};
 use kms_domain::{Operation, State};
 use kms_policy::{Fact, Facts};
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 /// The source of condition key values for one request and one resource.
 pub(crate) struct RequestFacts<'a> {
@@ -29,6 +30,8 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) resource: &'a Resource,
     /// The region that conditions see.
     pub(crate) region: &'a RegionName,
+    /// The key's aliases in that region, if they are not this region's.
+    pub(crate) aliases: Option<&'a BTreeSet<AliasName>>,
     /// The caller's ARN and unique id.
     pub(crate) caller: (&'a str, &'a str),
     /// The caller's service principals, if it is a configured service.
@@ -130,12 +133,15 @@ impl<'a> RequestFacts<'a> {
                 Resource::Alias(_, alias) => one(alias.to_string()),
                 _ => Fact::Absent,
             },
-            "resourcealiases" => match self.key() {
-                Some(key) => {
+            "resourcealiases" => match (self.key(), self.aliases) {
+                (Some(_), Some(aliases)) => {
+                    Fact::Many(aliases.iter().map(|alias| alias.as_str().into()).collect())
+                }
+                (Some(key), None) => {
                     let aliases = self.state.visible_aliases(key);
                     Fact::Many(aliases.map(|alias| alias.as_str().into()).collect())
                 }
-                None => Fact::Absent,
+                (None, _) => Fact::Absent,
             },
             _ => self.key().map_or(Fact::Absent, |key| key_fact(key, name)),
         }

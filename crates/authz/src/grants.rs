@@ -5,7 +5,7 @@ use kms_domain::State;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::KeyName;
 use kms_domain::state::GrantQuery;
-use kms_domain::vocabulary::GrantOperation;
+use kms_domain::vocabulary::{GrantOperation, RegionName};
 use std::iter::once;
 
 impl Action {
@@ -16,11 +16,12 @@ impl Action {
 }
 
 /// Returns the first of `grantees` for which a grant on `key` allows the request. No grant token is needed,
-/// because a grant takes effect as soon as CreateGrant returns.
+/// because a grant takes effect as soon as CreateGrant returns. With `partner`, the grants on that
+/// region's copy count instead.
 pub(crate) fn find_grantee<'a>(
     state: &State,
     request: &Request<'_>,
-    key: KeyName,
+    (key, partner): (KeyName, Option<&RegionName>),
     grantees: &[&'a str],
 ) -> Option<&'a str> {
     let operation = request.action.grant_operation()?;
@@ -52,7 +53,12 @@ pub(crate) fn find_grantee<'a>(
         (_, _, None) => GrantQuery::new(once(operation)),
     };
     let allows = |grant: &Grant| grant.operations.contains(&operation) && fits(grant, operation, request);
-    known.find(|grantee| state.has_grant(grantee, key, sought, allows))
+    known.find(|grantee| match partner {
+        None => state.has_grant(grantee, key, sought, allows),
+        Some(partner) => state
+            .peer_grants(partner, key)
+            .any(|grant| grant.grantee.key() == *grantee && allows(grant)),
+    })
 }
 
 /// Checks a grant's constraint against the request's encryption context, if the operation has one. For

@@ -20,6 +20,7 @@
 
 #![forbid(unsafe_code)]
 
+mod addressed_region;
 mod authorized;
 mod case_insensitive;
 mod condition_keys;

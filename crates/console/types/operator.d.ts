@@ -315,7 +315,7 @@ export interface Changes {
   DiscardRolledBackChanges: [Keys, { Left: unknown[] }];
   SetAccountStatus: [{ AccountId: string; Enabled: boolean }, Account];
   SetAccessKeyStatus: [{ AccessKeyId: string; Enabled: boolean }, AccessKey];
-  Block: [{ Who: string; Reason: string }, { PeersWithoutCopy: string[] }];
+  Block: [{ Who: string; Reason: string; ThisRegion: boolean }, { PeersWithoutCopy: string[] }];
   Unblock: [{ Who: string }, Nothing];
 }
 

@@ -15,6 +15,7 @@ pub(crate) mod kmip;
 mod kmip_regions;
 mod messages;
 mod multi_region;
+mod parcels;
 pub(crate) mod protection;
 mod proxy_stores;
 pub(crate) mod recovery;

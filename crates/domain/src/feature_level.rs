@@ -20,7 +20,7 @@
 //! | 12 | 0.4.0 | Continuous backup, KMIP objects, grants for encapsulation, replicas after a split brain |
 //! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
 //! | 14 | 0.6.0 | Merged revocations, management at a successor, protected grants and imports, retirement |
-//! | 15 | 0.7.0 | Merged cancellations, identified deactivations, a call for each question between regions |
+//! | 15 | 0.7.0 | Merged cancellations, identified deactivations, parcels, a call for each question between regions |
 //!
 //! A node serves two levels: [`FEATURE_LEVEL`], and the *floor*, which is the newest level of the previous release
 //! (`OLDEST_SERVED_LEVEL` in `kms-proto`). Below the floor, a node only replays its log and then raises its region.
@@ -208,3 +208,7 @@ pub const CANCELLATIONS_LEVEL: u32 = 15;
 
 /// Every deactivation of an identity has an id, and a fenced region remembers which ordinary keys it has disabled.
 pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
+
+/// A change that a stand-in partner misses is left with the other members, and a stand-in knows the settings of its
+/// partners' multi-Region keys.
+pub const PARCELS_LEVEL: u32 = 15;

@@ -252,6 +252,18 @@ pub const PEER_BLOCK_TEXT_BYTES_MAX: usize = 2_048;
 /// Maximum number of blocks that one command stores, discards or restores.
 pub const BLOCKS_PER_COMMAND_MAX: usize = 128;
 
+/// The length of a partner's queue from which it takes no further change that only adds access.
+pub const QUEUED_ADDITIONS_MAX: usize = 10_000;
+
+/// Maximum parcels that a region holds for one recipient.
+pub const HELD_PARCELS_MAX: usize = 50_000;
+
+/// Maximum size of those parcels, in bytes.
+pub const HELD_PARCEL_BYTES_MAX: usize = 128 << 20;
+
+/// Maximum policies of a lost region's key that a stand-in remembers having replaced.
+pub const REPLACED_POLICIES_MAX: usize = 64;
+
 /// Maximum number of keys or identities that one recovery command processes.
 pub const KEYS_PER_SETTLEMENT_MAX: usize = 100;
 

@@ -9,6 +9,7 @@ pub(crate) mod grants;
 pub(crate) mod identities;
 mod levels;
 mod materials_wanted;
+mod parcels;
 mod receive_key;
 mod ship_key;
 
@@ -16,5 +17,6 @@ pub use any_shipment::{
     AnyOutcome, AnyReceipt, AnyShipment, any_outcome, any_receipt, receive_record, ship_record,
 };
 pub use identities::{identity_receipt, receive_identity, ship_identity};
+pub use parcels::{add_to_parcel, parcel_commands};
 pub use receive_key::{receipt, receive};
 pub use ship_key::ship;

@@ -22,6 +22,7 @@ mod kmip;
 mod kms_error;
 mod lost_revocations;
 mod multi_region;
+mod parcels;
 mod proposals;
 mod proxy_stores;
 mod replies;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 
 use kms_domain::messages::{AnyReceipt, AnyShipment};
 use kms_domain::model::council::{BallotResponse, Motion, Resolution};
+use kms_domain::model::parcels::AcceptParcel;
 use kms_domain::{KmsError, Proposal, Reply, Row};
 use prost::Message;
 
@@ -116,6 +118,16 @@ pub fn encode_sealed_shipment(shipment: &AnyShipment<Arc<[u8]>>) -> Vec<u8> {
 /// Decodes a shipment from another region. Rejects secrets that are wrapped rather than HPKE-encrypted.
 pub fn decode_sealed_shipment(bytes: &[u8]) -> Result<AnyShipment<Arc<[u8]>>, DecodeError> {
     AnyShipment::from_message(canonical_message_from(bytes, SHIPMENT_BYTES_MAX)?, "shipment")
+}
+
+/// Encodes the content of a parcel, apart from its shipments.
+pub fn encode_parcel(parcel: &AcceptParcel) -> Vec<u8> {
+    parcel.to_message().encode_to_vec()
+}
+
+/// Decodes the content of a parcel.
+pub fn decode_parcel(bytes: &[u8]) -> Result<AcceptParcel, DecodeError> {
+    AcceptParcel::from_message(canonical_message_from(bytes, SHIPMENT_BYTES_MAX)?, "parcel")
 }
 
 /// Encodes a receipt.

@@ -4,6 +4,7 @@
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::RecordId;
+use kms_domain::model::parcels::ChangeKind;
 use kms_domain::model::peer_blocks::BlockTag;
 use kms_domain::vocabulary::KeyStoreId;
 use kms_domain::vocabulary::ids::KeyIdKind;
@@ -44,6 +45,12 @@ trait Part {
 impl Part for u64 {
     fn push_to(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.to_be_bytes());
+    }
+}
+
+impl Part for ChangeKind {
+    fn push_to(&self, bytes: &mut Vec<u8>) {
+        bytes.push(*self as u8);
     }
 }
 

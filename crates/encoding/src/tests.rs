@@ -12,5 +12,6 @@ mod sample_grants;
 mod sample_key_stores;
 mod sample_kmip;
 mod sample_lost_revocations;
+mod sample_parcels;
 mod sample_rows;
 mod sample_settings;

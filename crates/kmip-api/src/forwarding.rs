@@ -22,7 +22,7 @@ impl ClientRequest<'_> {
         let client = self.session.client;
         let failure = |problem: &str| {
             let advice = if self.revokes() {
-                ". To stop a client now, run `kmsctl blocks add --all-regions`"
+                ". To stop a client now, run `kmsctl blocks add`"
             } else {
                 ""
             };

@@ -34,9 +34,9 @@ pub use error::{BootstrapError, MembershipError, ProposeError, ReadError, StartE
 pub use installed_level::{running_binary_level, stored_region_level};
 /// Regions exchange records in the same encoding that the log uses, so each record has a single form.
 pub use kms_encoding::{
-    FEATURE_LEVEL, decode_ballot_response, decode_motion, decode_receipt, decode_resolution, decode_row,
-    decode_sealed_shipment, encode_ballot_response, encode_motion, encode_receipt, encode_resolution,
-    encode_row, encode_sealed_shipment,
+    FEATURE_LEVEL, decode_ballot_response, decode_motion, decode_parcel, decode_receipt, decode_resolution,
+    decode_row, decode_sealed_shipment, encode_ballot_response, encode_motion, encode_parcel, encode_receipt,
+    encode_resolution, encode_row, encode_sealed_shipment,
 };
 pub use kms_storage::StoreId;
 pub use network::{CallingNode, Dial, DialError, Exclusion, RaftService};

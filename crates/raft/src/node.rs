@@ -28,9 +28,11 @@ mod snapshot_now;
 mod snapshot_repair;
 mod stalls;
 mod start;
+mod started_members;
 mod status;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -117,6 +119,8 @@ pub(crate) struct Core {
     pub(crate) feature_level: u32,
     /// The URL at which other regions reach this node.
     pub(crate) advertise: String,
+    /// True until [`Node::record_start`].
+    pub(crate) is_starting: AtomicBool,
     started_at: Instant,
     read_monitor: availability::ReadMonitor,
     links: std::sync::Mutex<links::Links>,

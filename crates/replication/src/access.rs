@@ -21,6 +21,12 @@ pub(crate) enum Topic {
     /// The council's surveys and inventories, which list keys.
     Survey,
     BlockCopies,
+    /// A parcel for this region.
+    ParcelDelivery,
+    /// A parcel for another site.
+    ParcelHolding,
+    /// The parcels that this region holds for the caller.
+    ParcelCollection,
     ForwardedRequest,
     KmipReservation,
     LastUses,
@@ -98,6 +104,11 @@ impl Topic {
             Self::HpkeKey          => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    YES,    YES,    YES],
             Self::Council          => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    YES,    YES,    YES],
             Self::Survey           => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    NO,     YES,    YES],
+
+            // The sender counts a parcel as safe once it is accepted, so neither side may have outdated state.
+            Self::ParcelDelivery   => [NO,     NO,     NO,     NO,     NO,     NO,     NO,     YES,    NO,     NO],
+            Self::ParcelHolding    => [NO,     NO,     NO,     NO,     NO,     YES,    YES,    YES,    NO,     NO],
+            Self::ParcelCollection => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    YES,    YES,    YES],
 
             // These concern keys or identities, of which a witness has none.
             Self::BlockCopies      => [NO,     NO,     NO,     NO,     YES,    NO,     YES,    YES,    YES,    YES],

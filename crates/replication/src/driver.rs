@@ -20,6 +20,7 @@ pub(crate) mod kmip_reservations;
 mod kmip_search;
 mod known_keys;
 mod lag;
+pub(crate) mod parcels;
 mod partners;
 pub(crate) mod peer_aliases;
 mod peer_levels;
@@ -123,7 +124,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    fn own_region(&self) -> Result<Arc<Region>, ReplicationError> {
+    pub(crate) fn own_region(&self) -> Result<Arc<Region>, ReplicationError> {
         self.region
             .state()
             .region()
@@ -204,6 +205,12 @@ pub fn start(options: Options) -> Handle {
     let aliases = cancel
         .clone()
         .run_until_cancelled_owned(peer_aliases::maintain(Arc::clone(&shared)));
+    let parcels = cancel
+        .clone()
+        .run_until_cancelled_owned(parcels::maintain(Arc::clone(&shared)));
+    let catch_up = cancel
+        .clone()
+        .run_until_cancelled_owned(catch_up::make_up(Arc::clone(&shared)));
 
     let floor = cancel
         .clone()
@@ -213,7 +220,7 @@ pub fn start(options: Options) -> Handle {
             return;
         }
         tokio::join!(
-            shipping, heartbeats, council, losses, blocks, endpoints, protection, aliases
+            shipping, heartbeats, council, losses, blocks, endpoints, protection, aliases, parcels, catch_up
         );
     });
     Handle {

@@ -63,6 +63,8 @@ routed!(
     HandOnRequest,
     ReportLastUsesRequest,
     CopyBlocksRequest,
+    ParcelRequest,
+    CollectParcelsRequest,
     ReserveKmipChangeRequest,
     SearchKmipRequest,
     ListAliasesRequest,

@@ -52,6 +52,14 @@ pub trait LocalRegion: Send + Sync + 'static {
         Box::pin(async { Ok(BTreeMap::new()) })
     }
 
+    /// Records that this node has finished its catch-up after a start.
+    fn record_start(&self) {}
+
+    /// Whether another node of the region has done so, which shows that the region was not wholly down.
+    fn has_started_member(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(async { false })
+    }
+
     /// Whether this node believes that it is the leader.
     fn leads(&self) -> bool;
 
@@ -99,6 +107,14 @@ impl LocalRegion for Node {
 
     fn advertised_endpoints(&self) -> RegionFuture<'_, BTreeMap<NodeId, Option<String>>> {
         Box::pin(async move { Ok(Self::advertised_endpoints(self).await) })
+    }
+
+    fn record_start(&self) {
+        Self::record_start(self);
+    }
+
+    fn has_started_member(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(Self::has_started_member(self))
     }
 
     fn leads(&self) -> bool {

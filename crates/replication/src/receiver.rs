@@ -10,6 +10,7 @@ mod council;
 mod heartbeat;
 mod hpke_key;
 mod kmip_search;
+mod parcels;
 
 use std::sync::Arc;
 
@@ -34,6 +35,7 @@ use crate::limits::{FORWARDED_PLAINTEXTS_MAX, FORWARDED_RESPONSE_BYTES_MAX, Limi
 use crate::local_region::LocalRegion;
 use crate::witness::Witness;
 use accept::Call;
+pub(crate) use accept::apply_shipments;
 pub(crate) use admission::Caller;
 pub(crate) use council::{consent, has_own_signature, is_signed_by, sign_vote, verify};
 
@@ -190,6 +192,36 @@ impl ReplicationInternal for Receiver {
     ) -> Result<Response<pb::CopyBlocksResponse>, Status> {
         let admitted = self.admit(&request, Topic::BlockCopies).await?;
         self.update_block_copies(&admitted, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn deliver_parcel(
+        &self,
+        request: Request<pb::ParcelRequest>,
+    ) -> Result<Response<pb::ParcelResponse>, Status> {
+        let admitted = self.admit(&request, Topic::ParcelDelivery).await?;
+        self.apply_parcel(&admitted, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn hold_parcel(
+        &self,
+        request: Request<pb::ParcelRequest>,
+    ) -> Result<Response<pb::ParcelResponse>, Status> {
+        let admitted = self.admit(&request, Topic::ParcelHolding).await?;
+        self.store_parcel(&admitted, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn collect_parcels(
+        &self,
+        request: Request<pb::CollectParcelsRequest>,
+    ) -> Result<Response<pb::CollectParcelsResponse>, Status> {
+        let admitted = self.admit(&request, Topic::ParcelCollection).await?;
+        self.hand_over_parcels(&admitted, request.into_inner())
             .await
             .map(Response::new)
     }

@@ -111,7 +111,7 @@ impl<'a> HpkeReseal<'a> {
     }
 
     /// Returns `peer`'s pinned HPKE key unless it has expired.
-    fn recipient(&self, peer: &PeerRegion) -> Result<HpkePublicKey, ResealError> {
+    pub(crate) fn recipient(&self, peer: &PeerRegion) -> Result<HpkePublicKey, ResealError> {
         if self.expiry_time > peer.hpke_valid_until {
             return Err(ResealError(format!(
                 "the HPKE key {} pinned for {} has expired; pair the regions again",

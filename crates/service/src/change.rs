@@ -78,6 +78,8 @@ pub struct AppliedChange<T> {
     pub allowed: T,
     /// Whether the reply was stored by an earlier attempt.
     pub is_repeated: bool,
+    /// The index of the change's log entry. Zero for a stored reply, whose entry is unknown.
+    pub log_index: u64,
     view: Arc<View>,
 }
 
@@ -191,6 +193,7 @@ pub async fn commit_change<A: CallAction, T>(
                 reply: applied.reply,
                 allowed,
                 is_repeated: applied.is_repeated,
+                log_index: applied.log_index,
                 view: applied.view,
             });
         }

@@ -287,6 +287,9 @@ impl Service {
         });
         let changed = changed.await?;
 
+        self.replication
+            .await_majority(changed.log_index, call.deadline)
+            .await;
         self.confirm(call, &changed, decide).await?;
         self.await_copies(
             call,
@@ -344,7 +347,7 @@ impl Service {
         Ok(changed)
     }
 
-    /// Like [`Service::change`], for any kind of action, and without waiting for other regions.
+    /// Like [`Service::change`], for any kind of action, and without waiting for a confirmation.
     pub async fn commit<A: CallAction, T>(
         &self,
         call: &Call<A>,
@@ -361,7 +364,11 @@ impl Service {
             deadline: call.deadline,
             now: &|| self.clock.now(),
         };
-        commit_change(&self.node, &change, authorize, decide).await
+        let changed = commit_change(&self.node, &change, authorize, decide).await?;
+        self.replication
+            .await_majority(changed.log_index, call.deadline)
+            .await;
+        Ok(changed)
     }
 
     /// Like [`Service::change`], for the common case of one command on one key. `member` is the name of the

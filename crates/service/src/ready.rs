@@ -26,7 +26,7 @@ impl Service {
         self.node.read(deadline).await?;
         let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
         timeout(max_wait, self.replication.caught_up()).await.map_err(|_| {
-            let text = "this node has just started, and waits up to 5 s for changes from peer regions; try again";
+            let text = "this node has just started, and is asking the other regions for the revocations that it has missed; try again";
             OperationError::Unavailable(text.to_owned())
         })
     }

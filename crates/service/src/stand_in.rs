@@ -1,11 +1,13 @@
 //! The rules for calls that this region serves in place of the **addressed region**, for which they are signed.
 //!
 //! Such a call is authorized as a direct call on this region's copy of the key, and the addressed region's
-//! blocks apply too. These rules only translate ARNs, reject further keys and replace errors.
+//! blocks and its own settings of the key apply too. These rules only translate ARNs, reject further keys and replace errors.
 
+pub(crate) mod addressed_copy;
 mod error_text;
 mod route;
 
+pub use addressed_copy::impose;
 pub use route::{BLOCK_ADVICE, Route, manages_linked_key, not_served, with_alternatives};
 
 use crate::audit::HeldRecords;

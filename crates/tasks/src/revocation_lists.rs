@@ -8,7 +8,7 @@ use kms_platform::tls::{ListenerTls, SignedList};
 use kms_raft::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const STATE_INTERVAL: Duration = Duration::from_millis(250);
 const PEER_INTERVAL: Duration = Duration::from_secs(3);
@@ -63,7 +63,12 @@ impl Exchange {
                 .retain(|_, list| list.is_some() || !round.is_multiple_of(RECHECK_ROUNDS));
             self.read_state();
 
+            let compared_at = Instant::now().into_std();
             let missing = self.missing_lists();
+            if missing.is_empty() {
+                self.tls.lists_shared_at.send_replace(Some(compared_at));
+            }
+
             has_failed &= !missing.is_empty();
             self.tls
                 .set_unshared_lists(if has_failed { missing.as_slice() } else { &[] });
@@ -84,9 +89,12 @@ impl Exchange {
 
     /// Fetches the lists that the node's region and the peer regions received while the node was down.
     async fn fetch_missed(&mut self, replication: &kms_replication::Handle) {
+        // The node knows its peers only once it has applied its log. Without a quorum it may not be able to.
+        let _ = timeout(FIRST_FETCH_TIMEOUT, self.raft.await_floor()).await;
         if self.raft.view().state.region().is_none() {
             return;
         }
+
         let deadline = Instant::now() + FIRST_FETCH_TIMEOUT;
         let mut known = BTreeSet::new();
         let peers = fetch_from_peers(&self.raft, replication, &self.tls, &mut known);

@@ -114,6 +114,8 @@ pub struct Oracle {
     unrecorded: Calls,
     /// The calls that need not be in force, although they may be.
     excused: Calls,
+    /// The calls that a site may have left with the other members of a majority.
+    left: Calls,
 }
 
 impl Oracle {
@@ -128,6 +130,7 @@ impl Oracle {
             forgotten: Calls::default(),
             unrecorded: Calls::default(),
             excused: Calls::default(),
+            left: Calls::default(),
         }
     }
 
@@ -213,6 +216,12 @@ impl Oracle {
     pub fn may_connect(&mut self) {
         let possible = self.surviving().possible;
         self.known.iter_mut().for_each(|known| known.possible = possible);
+    }
+
+    /// Records that `site` reaches a majority, with which partners leave their changes for each other.
+    pub fn reach_majority(&mut self, site: usize) {
+        self.left = self.left.or(self.known[site].possible);
+        self.known[site].possible = self.left;
     }
 
     /// Records that `site` lists such calls for an operator's review.

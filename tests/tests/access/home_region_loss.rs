@@ -43,6 +43,7 @@ async fn sessions_and_permissions_survive_restart_and_home_region_loss() -> anyh
         "blocks",
         "add",
         &thief,
+        "--this-region",
         "--reason",
         "INC-4211",
     ])?;

@@ -70,11 +70,11 @@ async fn web_identity_survives_provider_and_home_region_outages() -> anyhow::Res
     // immediately.
     let role = format!("arn:aws:iam::{ACCOUNT}:role/orders");
     let blocks = |rest: &[&str]| cluster.kmsctl(&[&["--context", other, "blocks"], rest].concat());
-    blocks(&["add", &role, "--reason", "INC-4211"])?;
+    blocks(&["add", &role, "--this-region", "--reason", "INC-4211"])?;
     passed += run("blocked", &[other]).await?;
     let listed = blocks(&["list"])?;
     anyhow::ensure!(listed.contains(&role) && listed.contains("INC-4211"), "{listed}");
-    blocks(&["remove", &role])?;
+    blocks(&["remove", &role, "--this-region"])?;
     passed += run("home-away", &[other]).await?;
     anyhow::ensure!(passed == 11, "{passed} checks passed, expected 11");
     figure(GUARANTEE, "11 checks passed");

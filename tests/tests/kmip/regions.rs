@@ -263,7 +263,16 @@ async fn replica_forwards_changes_and_shows_their_results() -> anyhow::Result<()
     // Each region's own blocks apply.
     let arn = format!("arn:aws:iam::{ACCOUNT}:user/orders");
     for region in [REGION, SECOND] {
-        cluster.kmsctl(&["--context", region, "blocks", "add", &arn, "--reason", "test"])?;
+        cluster.kmsctl(&[
+            "--context",
+            region,
+            "blocks",
+            "add",
+            &arn,
+            "--this-region",
+            "--reason",
+            "test",
+        ])?;
         refused(
             client,
             on(&replacement, AddAttribute, [name("more")]),
@@ -271,7 +280,7 @@ async fn replica_forwards_changes_and_shows_their_results() -> anyhow::Result<()
             "",
         )
         .await?;
-        cluster.kmsctl(&["--context", region, "blocks", "remove", &arn])?;
+        cluster.kmsctl(&["--context", region, "blocks", "remove", &arn, "--this-region"])?;
     }
     cluster.passed();
     Ok(())

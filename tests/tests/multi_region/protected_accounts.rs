@@ -7,6 +7,7 @@ mod disputes;
 mod grants;
 mod histories;
 mod imports;
+mod majority;
 mod sites;
 mod successor;
 
@@ -137,7 +138,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
             .await?;
     }
 
-    sites.kill(SUCCESSOR)?;
+    sites.leave_owner_alone()?;
     let late = sites.create_key(OWNER, "alias/late", json!({})).await?;
     let policy = json!({"Statement": {"Sid": "Late", "Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": revoked}});
     sites
@@ -160,8 +161,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
         .expect(OWNER, "DescribeKey", on(&late), "delayed rotation")
         .await?;
 
-    sites.kill(LOST)?;
-    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    sites.swap_owner_for_others().await?;
     sites
         .prints(
             &format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes"),
@@ -453,7 +453,9 @@ async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyh
         .expect(STAND_IN, "Decrypt", ciphertext.clone(), "Plaintext")
         .await?;
 
-    sites.kmsctl(&format!("-c {LOST} blocks add {ACCOUNT} --reason INC-4211"))?;
+    sites.kmsctl(&format!(
+        "-c {LOST} blocks add {ACCOUNT} --this-region --reason INC-4211"
+    ))?;
     let list_copies = format!("-c {SUCCESSOR} blocks list");
     sites.prints(&list_copies, "INC-4211").await?;
 

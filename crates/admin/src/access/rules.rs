@@ -184,7 +184,11 @@ rules! {
         |call, _| always(format!(
             "Remove the block of {:?}{}.",
             call.who,
-            if call.lift_partners { ", and lift the stand-in partners' blocks of it" } else { "" }
+            match (call.all_regions, call.lift_partners) {
+                (true, _) => ", here and in the stand-in partners",
+                (false, true) => ", and lift the stand-in partners' blocks of it",
+                (false, false) => "",
+            }
         ));
     UnpairRegion: Operator, subjects::unpair_region;
 }

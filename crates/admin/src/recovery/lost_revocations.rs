@@ -67,6 +67,9 @@ impl AdminCall {
         }
 
         self.replication
+            .await_majority(0, Instant::now() + QUORUM_TIMEOUT)
+            .await;
+        self.replication
             .await_partners(None, Instant::now() + QUORUM_TIMEOUT)
             .await;
         Ok(response)

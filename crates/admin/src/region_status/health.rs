@@ -111,6 +111,7 @@ impl AdminCall {
             }),
             standing_in_for: self.standing_in_for(state),
             unchecked_partners: self.replication.unchecked_partners(state),
+            undelivered_partners: self.replication.undelivered_partners(state),
             stand_in_partners: self.replication.stand_in_partners(state).into_iter().collect(),
             balancer_outdated: self.readiness.has_outdated_balancer(),
             balancer_check_age_ms: self.readiness.balancer_check_age().map(milliseconds),

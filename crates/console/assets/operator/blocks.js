@@ -54,13 +54,16 @@ async function blocksView(reload) {
   });
   const rows = (await Promise.all(lists)).flat().sort((a, b) => a.Who.localeCompare(b.Who));
   const remove = async (/** @type {Row} */ { region, Who }) => {
-    await change(region, "Unblock", { Who }, kmsctl(region, "blocks", "remove", Who));
-    toast(`${Who} is no longer blocked in ${region.Region}.`);
+    const others = rows.filter((row) => row.Who === Who && row.region !== region);
+    for (const each of [region, ...others.map((row) => row.region)]) {
+      await change(each, "Unblock", { Who }, kmsctl(each, "blocks", "remove", Who));
+      toast(`${Who} is no longer blocked in ${each.Region}.`);
+    }
     await reload();
   };
   const label = (/** @type {Row} */ row) => [
     "Remove",
-    h("span", { class: "visually-hidden" }, ` the block of ${row.Who} in ${row.region.Region}`),
+    h("span", { class: "visually-hidden" }, ` the blocks of ${row.Who}, first in ${row.region.Region}`),
   ];
   /** @type {Column<Row>[]} */
   const columns = [
@@ -108,13 +111,21 @@ export async function blockDialog(identity) {
   const regions = servingRegions(await completeStatus()).sort((a, b) => a.Region.localeCompare(b.Region));
   const boxes = regions.map((region) => ({ region, box: checkbox(region.Region, { checked: true }) }));
   const chosen = () => boxes.filter(({ box }) => box.input.checked);
-  const line = (/** @type {Region} */ region) =>
-    kmsctl(region, "blocks", "add", who.value.trim(), `--reason=${reason.value}`);
+  /** @type {Set<Region>} */
+  const done = new Set();
+  // Leaving a region out limits the block to the chosen ones. Otherwise it also reaches the partners that are down.
+  const isRegional = () => boxes.some(({ region, box }) => !box.input.checked && !done.has(region));
+  const line = (/** @type {Region} */ region) => {
+    const options = [`--reason=${reason.value}`, ...(isRegional() ? ["--this-region"] : [])];
+    return kmsctl(region, "blocks", "add", who.value.trim(), ...options);
+  };
   const onSubmit = async () => {
     if (chosen().length === 0) throw new Error("Choose at least one region.");
     const Who = who.value.trim();
     for (const { region, box } of chosen()) {
-      const { PeersWithoutCopy } = await change(region, "Block", { Who, Reason: reason.value }, line(region));
+      const block = { Who, Reason: reason.value, ThisRegion: isRegional() };
+      const { PeersWithoutCopy } = await change(region, "Block", block, line(region));
+      done.add(region);
       // If a later region fails, submitting again continues with that region.
       box.input.checked = false;
       const note =
@@ -132,10 +143,15 @@ export async function blockDialog(identity) {
       {},
       h("legend", {}, "Regions"),
       boxes.map(({ box }) => box),
-      h("p", { class: "hint" }, "You confirm each region in the terminal."),
+      h(
+        "p",
+        { class: "hint" },
+        "You confirm each region in the terminal. If you choose all, partners that are down get the block too.",
+      ),
     ),
     command(() =>
       chosen()
+        .slice(0, isRegional() ? undefined : 1)
         .map(({ region }) => line(region))
         .join("\n"),
     ),

@@ -20,6 +20,7 @@ use hpke::{
     single_shot_seal_inout_detached_with_rng,
 };
 use kms_domain::vocabulary::{Epoch, HpkeKeyId, KeySpec};
+use std::ops::RangeInclusive;
 
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 1 + 6 + 8;
@@ -28,6 +29,9 @@ const TAG_BYTES: usize = 16;
 
 /// The maximum accepted frame size. The largest material, a KMIP object, has 8,192 bytes.
 pub const SHIPMENT_BYTES_MAX: usize = 10_240;
+
+/// The maximum accepted size of a parcel's frame.
+const PARCEL_BYTES_MAX: usize = 1 << 20;
 
 /// The kind of secret in a frame, which selects the labels for HPKE and for the signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub(super) enum PayloadKind {
     /// The secret of an access key.
     AccessKeySecret,
     SessionKey,
+    /// The changes that a site leaves for its partner.
+    Parcel,
 }
 
 impl PayloadKind {
@@ -48,6 +54,7 @@ impl PayloadKind {
             Self::Commitment => "concord.kms/hpke-commitment/v1",
             Self::AccessKeySecret => "concord.kms/hpke-access-key/v1",
             Self::SessionKey => "concord.kms/hpke-session/v1",
+            Self::Parcel => "concord.kms/hpke-parcel/v1",
         }
     }
 
@@ -57,6 +64,16 @@ impl PayloadKind {
             Self::Commitment => "concord.kms/hpke-commitment-shipment/v1",
             Self::AccessKeySecret => "concord.kms/hpke-access-key-shipment/v1",
             Self::SessionKey => "concord.kms/hpke-session-shipment/v1",
+            Self::Parcel => "concord.kms/hpke-parcel-shipment/v1",
+        }
+    }
+
+    /// The sizes that a frame can have.
+    const fn frame_bytes(self) -> RangeInclusive<usize> {
+        const OVERHEAD: usize = HEADER_BYTES + ENC_BYTES + TAG_BYTES + Signature::BYTES;
+        match self {
+            Self::Parcel => OVERHEAD..=PARCEL_BYTES_MAX,
+            _ => OVERHEAD + MaterialCommitment::BYTES..=SHIPMENT_BYTES_MAX,
         }
     }
 }
@@ -108,7 +125,11 @@ impl ShipmentHeader {
     /// # Errors
     /// [`CryptoError::PeerFrame`] if the frame is malformed or has an unknown version or suite.
     pub fn parse(frame: &[u8]) -> Result<Self, CryptoError> {
-        Frame::parse(frame).map(|frame| Self {
+        Self::of(PayloadKind::Material, frame)
+    }
+
+    pub(super) fn of(kind: PayloadKind, frame: &[u8]) -> Result<Self, CryptoError> {
+        Frame::parse(kind, frame).map(|frame| Self {
             hpke_key_id: frame.hpke_key_id,
         })
     }
@@ -271,7 +292,7 @@ pub(super) fn hpke_open(
     recipient: &HpkeRecipient<'_>,
     source: &RegionVerifyingKey,
 ) -> Result<SecretBytes, CryptoError> {
-    let frame = Frame::parse(frame)?;
+    let frame = Frame::parse(kind, frame)?;
     if frame.hpke_key_id != recipient.pair.id() {
         return Err(CryptoError::PeerFrame);
     }
@@ -331,10 +352,8 @@ struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    fn parse(frame: &'a [u8]) -> Result<Self, CryptoError> {
-        const SHORTEST: usize =
-            HEADER_BYTES + ENC_BYTES + MaterialCommitment::BYTES + TAG_BYTES + Signature::BYTES;
-        if !(SHORTEST..=SHIPMENT_BYTES_MAX).contains(&frame.len()) {
+    fn parse(kind: PayloadKind, frame: &'a [u8]) -> Result<Self, CryptoError> {
+        if !kind.frame_bytes().contains(&frame.len()) {
             return Err(CryptoError::PeerFrame);
         }
         let rest = frame

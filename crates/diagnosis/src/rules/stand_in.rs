@@ -15,6 +15,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> impl Iterat
     };
     outdated
         .into_iter()
+        .chain(undelivered(region))
         .chain(incomplete(region))
         .chain(unprotected(topology, region))
         .chain(standing_in(region))
@@ -123,9 +124,29 @@ fn unchecked(region: &Region<'_>) -> Option<Problem> {
         "{} serves callers, but has not caught up with {partners}.",
         region.name
     );
-    let problem = Problem::warning(ProblemKind::RevocationsUnchecked, region, summary)
+    let problem = Problem::failing(ProblemKind::RevocationsUnchecked, region, summary)
         .effect(format!("Credentials and keys that were revoked in {partners} may still work here."))
-        .advice("Repeat recent revocations here. The warning ends when the regions replicate to each other again.");
+        .advice("Repeat recent revocations here. The problem ends when this region reaches that partner, or a majority of the regions.");
+    Some(problem)
+}
+
+fn undelivered(region: &Region<'_>) -> Option<Problem> {
+    let partners: BTreeSet<&String> = region
+        .node_health()
+        .flat_map(|(_, health)| &health.undelivered_partners)
+        .collect();
+    if partners.is_empty() {
+        return None;
+    }
+
+    let (name, partners) = (&region.name, list(partners));
+    let summary =
+        format!("{name} has changes that have reached neither {partners} nor a majority of the regions.");
+    let problem = Problem::failing(ProblemKind::RevocationsUnchecked, region, summary)
+        .effect(format!(
+            "If {name} is lost now, credentials and keys that it has revoked may work in {partners}."
+        ))
+        .advice("Bring back the partner or another region. The changes are then delivered automatically.");
     Some(problem)
 }
 

@@ -22,6 +22,7 @@ use super::keys::{
 };
 use super::messages::{accept_identity, accept_shipment, record_identity_receipt, record_receipt};
 use super::multi_region::{link_key, replicate_key, update_primary_region};
+use super::parcels::{accept_parcel, change_peer_key, holding, sending};
 use super::proxy_stores;
 use super::recovery::{
     abandon_replicas, exclude_replicas, join_council, lift_fence, record_predecessor, record_return,

@@ -80,6 +80,18 @@ impl<M> AnyShipment<M> {
     }
 }
 
+impl AnyOutcome {
+    /// Whether the receiver may accept the shipment later.
+    pub const fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Key(AcceptOutcome::Refused { .. })
+                | Self::Identity(IdentityOutcome::Refused { .. })
+                | Self::Grant(GrantOutcome::Refused { .. })
+        )
+    }
+}
+
 impl AnyReceipt {
     /// Signs a yield, so that the claimant can show it to other regions. `sign` receives the key and the pair
     /// of epochs, as for a handover proof. Any other receipt is returned unchanged.

@@ -12,6 +12,7 @@ use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::addresses::address_problem;
 use crate::multi_region::identities::deactivations::DEACTIVATIONS_MAX;
 use crate::multi_region::identities::home_row::{ShipmentKind, check_row, refused, shipment_kind};
+use crate::multi_region::identities::interim::interim_row;
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
 use crate::recovery::homes::check_report;
 use crate::state::RegionStatus;
@@ -112,7 +113,11 @@ pub fn receive_identity<R: Reseal>(
             peer.name, shipment.from
         )));
     }
-    check_identity_record(state, region, shipment)?;
+    if let Err(outcome) = check_identity_record(state, region, shipment)
+        && interim_row(state, shipment).is_none()
+    {
+        return Err(outcome);
+    }
     let record = match &shipment.record {
         IdentityRecord::Account(record) => IdentityRecord::Account(record.clone()),
         IdentityRecord::AccessKey(record) => {

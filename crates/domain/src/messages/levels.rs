@@ -2,7 +2,7 @@
 //! entry that has one of them.
 
 use super::AnyShipment;
-use crate::feature_level::{CANCELLATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL};
+use crate::feature_level::{CANCELLATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL, PARCELS_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::{IdentityRecord, ShipmentBody};
 use crate::model::setting::Setting;
@@ -62,6 +62,11 @@ fn level_of_row(row: &Row) -> Option<u32> {
         Row::AccessKey(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
             Some(IDENTIFIED_STATUS_LEVEL)
         }
+        Row::Partnership(_)
+        | Row::QueuedChange(_)
+        | Row::HeldParcel(_)
+        | Row::PeerKey(_)
+        | Row::PeerGrant(_) => Some(PARCELS_LEVEL),
         _ => None,
     }
 }

@@ -6,7 +6,7 @@ use super::rows::{Row, RowKey};
 use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::RecordId;
-use crate::vocabulary::{GrantId, MaterialId, RegionName};
+use crate::vocabulary::{MaterialId, RegionName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -105,15 +105,27 @@ impl Changes {
 
     /// The outbox entries of the kind [`RecordId::RemainingGrants`] that will be written for `peer`.
     pub(crate) fn remaining_grants(&self, peer: &RegionName) -> Vec<RecordId> {
-        let lowest = RecordId::RemainingGrants(KeyName::FIRST, GrantId::FIRST);
-        let mut records = Vec::new();
-        for (key, row) in self.rows.range(RowKey::Outbox(peer.clone(), lowest)..) {
-            match key {
-                RowKey::Outbox(to, record) if to == peer => records.extend(row.is_some().then_some(*record)),
-                _ => break,
-            }
-        }
+        let records = self.outbox_records(peer).into_iter();
         records
+            .filter_map(|(record, exists)| {
+                (exists && matches!(record, RecordId::RemainingGrants(..))).then_some(record)
+            })
+            .collect()
+    }
+
+    /// Lists the changed outbox entries for `peer`, and whether each will exist.
+    pub(crate) fn outbox_records(&self, peer: &RegionName) -> Vec<(RecordId, bool)> {
+        let lowest = RowKey::Outbox(peer.clone(), RecordId::Key(KeyName::FIRST));
+        let records = self.rows.range(lowest..).map_while(|(key, row)| match key {
+            RowKey::Outbox(to, record) if to == peer => Some((*record, row.is_some())),
+            _ => None,
+        });
+        records.collect()
+    }
+
+    /// The changed rows, with `None` for each that will be removed.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (&RowKey, Option<&Row>)> {
+        self.rows.iter().map(|(key, row)| (key, row.as_ref()))
     }
 
     pub(crate) fn into_parts(self) -> (BTreeMap<RowKey, Option<Row>>, Vec<Effect>) {

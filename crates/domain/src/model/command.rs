@@ -17,8 +17,11 @@ pub use super::kmip::{ChangeKmipObject, CreateKmipObject, DisableKmipCopy, Repli
 pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
 pub use super::lost_revocations::SettleLostRevocation;
+use super::parcels::HeldParcel;
+pub use super::parcels::{AcceptParcel, QueueKeys, RecordParcels, ReleaseParcels, SetPartners};
 pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
+pub use super::peer_keys::ChangePeerKey;
 pub use super::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
 pub use super::proxy_store::{
     AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,

@@ -276,6 +276,27 @@ macro_rules! every_command {
             13 Removes DisableLinkedKey(DisableLinkedKey) { key, reported } by disable_key::handle_linked(proposal);
             /// Removes an identity from this region's deny list, and stops enforcing the peers' blocks of it.
             13 Assists LiftBlocks(IdentityId) by block_identity::lift();
+            /// Like `LiftBlocks`, and has the stand-in partners remove their blocks too.
+            15 Assists UnblockEverywhere(IdentityId) by block_identity::lift_everywhere();
+            /// Sets the stand-in partners for which changes are queued.
+            15 Assists SetPartners(SetPartners) { partners } by sending::set_partners();
+            /// Queues existing multi-Region keys and their grants for a new partner.
+            15 Keeps QueueKeys(QueueKeys) { partner, incarnation, records, is_last } by sending::queue_keys();
+            /// Records that a partner, or a majority of the council, has the queued changes.
+            15 Assists RecordParcels(RecordParcels) {
+                partner, incarnation, through, left_under
+            } by sending::record_parcels();
+            /// Stores a parcel that one site leaves for another.
+            15 Edits HoldParcel(Box<HeldParcel>) by holding::hold();
+            /// Drops parcels that their recipient has applied.
+            15 Assists ReleaseParcels(ReleaseParcels) { to, from, parcels } by holding::release();
+            /// Applies a partner's parcel.
+            15 Edits AcceptParcel(Box<AcceptParcel>) {
+                from, incarnation, after, through, is_complete, keys, deleted_keys, grants, ended_grants, blocks,
+                unblocked, disables, key_changes, received
+            } by accept_parcel::handle();
+            /// Changes a lost region's copy of a multi-Region key.
+            15 Edits ChangePeerKey(Box<ChangePeerKey>) { region, key, change, from } by change_peer_key::handle();
             /// Stores which other regions hold a peer's KMIP objects.
             13 Assists RecordKmipCoverage(Box<RecordKmipCoverage>) {
                 region, incarnation, coverage, sent_at, has_shipped_all

@@ -90,6 +90,16 @@ macro_rules! every_row_kind {
             232 EndedGrants(key: KeyName, first: GrantId) $crate::model::grant::EndedGrants in ended_grants wraps [];
             /// A peer whose feature level is too low for grants.
             233 PausedGrants(peer: RegionName) $crate::model::grant::PausedGrants in paused_grants wraps [];
+            /// The exchange of parcels with a stand-in partner.
+            244 Partnership(partner: RegionName) $crate::model::parcels::Partnership in partnerships wraps [];
+            /// A change that a stand-in partner has not acknowledged.
+            245 QueuedChange(partner: RegionName, kind: $crate::model::parcels::ChangeKind, record: RecordId) $crate::model::parcels::QueuedChange in queued_changes wraps [];
+            /// An encrypted parcel that one site has left here for another.
+            246 HeldParcel(to: RegionName, from: RegionName, through: u64) $crate::model::parcels::HeldParcel in held_parcels wraps [];
+            /// The settings of a stand-in partner's copy of a multi-Region key.
+            247 PeerKey(region: RegionName, key: KeyName) $crate::model::peer_keys::PeerKey in peer_keys wraps [];
+            /// A grant on such a copy.
+            248 PeerGrant(region: RegionName, key: KeyName, id: GrantId) $crate::model::peer_keys::PeerGrant in peer_grants wraps [];
         }
     };
 }

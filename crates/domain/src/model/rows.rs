@@ -76,6 +76,20 @@ macro_rules! rows {
 
 crate::every_row_kind!(rows);
 
+macro_rules! identity_row_keys {
+    ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
+        impl From<IdentityId> for RowKey {
+            fn from(id: IdentityId) -> Self {
+                match id {
+                    $(IdentityId::$kind(id) => Self::$kind(id),)+
+                }
+            }
+        }
+    };
+}
+
+crate::every_home_row!(identity_row_keys);
+
 /// A change to one row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowChange {

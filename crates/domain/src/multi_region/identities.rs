@@ -8,4 +8,5 @@ pub(crate) mod deactivations;
 pub(crate) mod follow;
 pub(crate) mod home_row;
 mod iam;
+pub(crate) mod interim;
 pub(crate) mod legacy_users;

@@ -14,6 +14,7 @@ pub(crate) mod follow;
 pub(crate) mod handover;
 pub(crate) mod imports;
 pub(crate) mod incoming;
+pub(crate) mod interim;
 pub(crate) mod kmip;
 pub(crate) mod kmip_search;
 pub(crate) mod linking;

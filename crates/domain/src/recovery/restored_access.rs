@@ -118,7 +118,12 @@ impl Candidates<'_> {
             | Row::ProxyStore(_) => {}
 
             // A restore disconnects every key store, and the others are copies that their sources send again.
-            Row::KeyStore(_) | Row::ProviderKeys(_) | Row::PeerAlias(_) | Row::Resolution(_) => {}
+            Row::KeyStore(_)
+            | Row::ProviderKeys(_)
+            | Row::PeerAlias(_)
+            | Row::PeerKey(_)
+            | Row::PeerGrant(_)
+            | Row::Resolution(_) => {}
 
             // These give no access.
             Row::WrappingKey(_)
@@ -144,6 +149,9 @@ impl Candidates<'_> {
             | Row::Adoption(_)
             | Row::EndedGrants(_)
             | Row::PausedGrants(_)
+            | Row::Partnership(_)
+            | Row::QueuedChange(_)
+            | Row::HeldParcel(_)
             | Row::ReadThrough(_)
             | Row::LostRevocation(_) => {}
         }

@@ -7,6 +7,7 @@ use super::key_lists::KeyLists;
 use super::kmip::KmipIndex;
 use super::kmip_attributes::AttributeIndex;
 use super::outage::{CopiesIndex, has_regional_policy};
+use super::parcels::ParcelIndex;
 use super::peer_aliases::AliasChecksums;
 use super::protection::ProtectionIndex;
 use super::revoked_replicas::RevokedReplicas;
@@ -39,6 +40,7 @@ pub(crate) struct Indexes {
     pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
     pub(crate) tenures: TenureIndex,
     pub(crate) backlogs: BacklogIndex,
+    pub(crate) parcels: ParcelIndex,
     /// Keys and IAM resources with open disputes.
     pub(crate) disputed: OrdSet<RecordId>,
     /// Copies that came from a backup and are not yet confirmed.
@@ -149,6 +151,8 @@ impl Indexes {
                 self.unreported_tombstones.insert(row.key);
             }
             Row::Outbox(row) => self.backlogs.insert(row),
+            Row::QueuedChange(row) => self.parcels.insert_change(row),
+            Row::HeldParcel(row) => self.parcels.insert_parcel(row),
             Row::Answer(answer) => self.add_answer(answer),
             Row::Account(row) if row.status != AccountStatus::Deleted => self.live_accounts += 1,
             Row::AccessKey(row) => self.add_access_key(row),
@@ -187,6 +191,8 @@ impl Indexes {
             Row::Alias(row) => self.remove_alias(row),
             Row::Tombstone(row) => drop(self.unreported_tombstones.remove(&row.key)),
             Row::Outbox(row) => self.backlogs.remove(row),
+            Row::QueuedChange(row) => self.parcels.remove_change(row),
+            Row::HeldParcel(row) => self.parcels.remove_parcel(row),
             Row::Answer(answer) => self.remove_answer(answer),
             Row::Account(row) if row.status != AccountStatus::Deleted => {
                 self.live_accounts = self.live_accounts.saturating_sub(1);

@@ -67,31 +67,30 @@ impl Search {
     }
 }
 
-/// Searches both installations. Each event has about twice as many choices with three sites, so those histories
-/// are shorter.
+/// Searches both installations without partners. Each event has about twice as many choices with three sites, so those
+/// histories are shorter.
 fn assert_promises_hold(kind: Kind, events_max: usize) {
-    for (layout, events_max) in [
-        (Layout::TwoSitesAndWitness, events_max),
-        (Layout::ThreeSites, (events_max - 1).min(4)),
-    ] {
-        let level = newest_level();
-        let search = Search {
-            layout,
-            kind,
-            level,
-            events_max,
-        };
-        let findings = search.run();
-        eprintln!(
-            "{search:?}: {} histories, {} excused",
-            findings.histories, findings.excused
-        );
+    assert_promises_hold_in(Layout::TwoSitesAndWitness, kind, events_max);
+    assert_promises_hold_in(Layout::ThreeSites, kind, (events_max - 1).min(4));
+}
 
-        for (events, violation) in findings.broken.iter().take(20) {
-            eprintln!("{violation}: {events:?}");
-        }
-        assert_eq!(findings.broken.len(), 0, "histories of {kind:?} break a promise");
+fn assert_promises_hold_in(layout: Layout, kind: Kind, events_max: usize) {
+    let search = Search {
+        layout,
+        kind,
+        level: newest_level(),
+        events_max,
+    };
+    let findings = search.run();
+    eprintln!(
+        "{search:?}: {} histories, {} excused",
+        findings.histories, findings.excused
+    );
+
+    for (events, violation) in findings.broken.iter().take(20) {
+        eprintln!("{violation}: {events:?}");
     }
+    assert_eq!(findings.broken.len(), 0, "histories of {kind:?} break a promise");
 }
 
 /// Only the state of a protected key gets the longest histories.
@@ -129,5 +128,32 @@ fn promises_hold_for_identities() {
 fn promises_hold_for_multi_region_keys_and_kmip_objects() {
     for kind in [Kind::MultiRegionKey, Kind::KmipObject] {
         assert_promises_hold(kind, shorter_events_max());
+    }
+}
+
+#[test]
+fn partners_refuse_a_revoked_key_before_the_faults_end() {
+    for kind in [Kind::Key, Kind::Grant, Kind::KeyPolicy, Kind::ImportedMaterial] {
+        assert_promises_hold_in(Layout::PartnersAndWitness, kind, shorter_events_max());
+    }
+}
+
+#[test]
+fn partners_refuse_a_revoked_identity_before_the_faults_end() {
+    for kind in [Kind::AccessKey, Kind::Account, Kind::UserPolicy] {
+        assert_promises_hold_in(Layout::PartnersAndWitness, kind, shorter_events_max());
+    }
+}
+
+#[test]
+fn partners_refuse_a_revoked_kmip_object_before_the_faults_end() {
+    assert_promises_hold_in(Layout::PartnersAndWitness, Kind::KmipObject, shorter_events_max());
+}
+
+/// Without restores these subjects have few histories, so theirs are longer.
+#[test]
+fn partners_agree_on_blocks_and_on_regional_copies() {
+    for kind in [Kind::Block, Kind::RegionalCopy] {
+        assert_promises_hold_in(Layout::PartnersAndWitness, kind, history_events_max() + 1);
     }
 }

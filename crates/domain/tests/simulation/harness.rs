@@ -12,6 +12,7 @@ pub(crate) mod levels;
 pub(crate) mod losses;
 pub(crate) mod model_crypto;
 pub(crate) mod network;
+mod parcels;
 pub(crate) mod prng;
 pub(crate) mod protection;
 pub(crate) mod region;

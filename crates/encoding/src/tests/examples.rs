@@ -46,6 +46,7 @@ mod key_hierarchy;
 mod key_stores;
 mod keys;
 mod kmip;
+mod parcels;
 mod proxy_stores;
 
 use council::{council_commands, council_rows};
@@ -395,6 +396,7 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
     commands.push(("adopt-backup-store", Command::AdoptBackupStore(adoption)));
     commands.extend(kmip::commands());
     commands.extend(grants::commands());
+    commands.extend(parcels::commands());
     commands.push((
         "copy-peer-aliases",
         Command::CopyPeerAliases(CopyPeerAliases {
@@ -587,6 +589,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     };
     rows.push(("lost-revocation", Row::LostRevocation(Arc::new(lost))));
     rows.extend(grants::rows());
+    rows.extend(parcels::rows());
     rows.push(("kmip-region", kmip::region_row()));
     rows.push(("endpoints", Row::Endpoints(Arc::new(published_endpoints()))));
     let waiting = WaitingMaterial {

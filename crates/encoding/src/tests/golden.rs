@@ -85,12 +85,15 @@ fn old_rows_still_decode() {
 #[test]
 fn row_keys_match_golden_file() {
     let committed = golden("row_keys.txt");
-    for (name, row) in rows() {
-        let encoded = encode_string(&encode_row_key(&row.key()));
-        let line = (name.to_owned(), encoded.clone());
-        assert!(
-            committed.contains(&line),
-            "row_keys.txt has no such line:\n{name} {encoded}"
-        );
-    }
+    let missing: Vec<String> = rows()
+        .into_iter()
+        .map(|(name, row)| (name.to_owned(), encode_string(&encode_row_key(&row.key()))))
+        .filter(|line| !committed.contains(line))
+        .map(|(name, encoded)| format!("{name} {encoded}"))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "row_keys.txt lacks these lines:\n{}",
+        missing.join("\n")
+    );
 }

@@ -205,7 +205,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 113;
+pub(super) const COMMAND_KINDS: usize = 121;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -323,6 +323,14 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::RecordGrantReceipt(_) => 107,
         Command::PauseGrants(_) => 108,
         Command::PauseReadingThrough(_) => 109,
+        Command::UnblockEverywhere(_) => 113,
+        Command::SetPartners(_) => 114,
+        Command::QueueKeys(_) => 115,
+        Command::RecordParcels(_) => 116,
+        Command::HoldParcel(_) => 117,
+        Command::ReleaseParcels(_) => 118,
+        Command::AcceptParcel(_) => 119,
+        Command::ChangePeerKey(_) => 120,
     }
 }
 
@@ -442,6 +450,14 @@ impl Sample for Command {
             107 => Self::RecordGrantReceipt(source.draw()),
             108 => Self::PauseGrants(source.draw()),
             109 => Self::PauseReadingThrough(source.draw()),
+            113 => Self::UnblockEverywhere(source.draw()),
+            114 => Self::SetPartners(source.draw()),
+            115 => Self::QueueKeys(source.draw()),
+            116 => Self::RecordParcels(source.draw()),
+            117 => Self::HoldParcel(source.draw()),
+            118 => Self::ReleaseParcels(source.draw()),
+            119 => Self::AcceptParcel(source.draw()),
+            120 => Self::ChangePeerKey(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -249,7 +249,7 @@ impl Sample for StateProblem {
 }
 
 /// The number of `Row` variants.
-pub(super) const ROW_KINDS: usize = 40;
+pub(super) const ROW_KINDS: usize = 45;
 
 /// The number of a row's kind, below [`ROW_KINDS`].
 pub(super) const fn row_kind(row: &Row) -> usize {
@@ -294,6 +294,11 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::EndedGrants(_) => 37,
         Row::PausedGrants(_) => 38,
         Row::ReadThrough(_) => 39,
+        Row::Partnership(_) => 40,
+        Row::QueuedChange(_) => 41,
+        Row::HeldParcel(_) => 42,
+        Row::PeerKey(_) => 43,
+        Row::PeerGrant(_) => 44,
     }
 }
 
@@ -339,6 +344,11 @@ impl Sample for Row {
             37 => Self::EndedGrants(Arc::new(source.draw())),
             38 => Self::PausedGrants(Arc::new(source.draw())),
             39 => Self::ReadThrough(Arc::new(source.draw())),
+            40 => Self::Partnership(Arc::new(source.draw())),
+            41 => Self::QueuedChange(Arc::new(source.draw())),
+            42 => Self::HeldParcel(Arc::new(source.draw())),
+            43 => Self::PeerKey(Arc::new(source.draw())),
+            44 => Self::PeerGrant(Arc::new(source.draw())),
             _ => Self::LastUse(Arc::new(source.draw())),
         }
     }

@@ -3,8 +3,9 @@
 use super::{ReloadingTls, RenewalError, SignedList};
 use rustls_pki_types::CertificateDer;
 use std::sync::Arc;
+use std::time::Instant;
 use std::time::SystemTime;
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, watch};
 
 /// The TLS certificates of each listener.
 #[derive(Clone)]
@@ -25,6 +26,8 @@ pub struct ListenerTls {
     pub replication: Arc<ReloadingTls>,
     /// Set when the fetch of revocation lists at start-up has finished or timed out.
     pub first_fetch: Arc<SetOnce<()>>,
+    /// The latest time at which the region's state had all revocation lists of the listeners.
+    pub lists_shared_at: watch::Sender<Option<Instant>>,
 }
 
 impl ListenerTls {

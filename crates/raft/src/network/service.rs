@@ -2,6 +2,7 @@
 //! the node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -159,6 +160,7 @@ impl RaftInternal for RaftService {
             feature_level: self.node.core.feature_level,
             raises_feature_level: self.node.core.raises_feature_level(),
             advertise: self.node.core.advertise.clone(),
+            is_starting: self.node.core.is_starting.load(Ordering::Relaxed),
         }))
     }
 

@@ -178,6 +178,7 @@ impl Node {
                 others: Vec::new(),
             }),
             feature_level,
+            is_starting: true.into(),
             advertise,
             started_at: Instant::now(),
             links: std::sync::Mutex::new(Links::new(identity.node_id)),

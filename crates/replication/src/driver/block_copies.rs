@@ -173,7 +173,7 @@ async fn synchronize(shared: &Shared, peer: &PeerRegion) -> Result<(), Replicati
 
 /// Returns this region's row and the key that authenticates copies. Fails if the region was rolled back,
 /// because its list is then out of date.
-fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationError> {
+pub(super) fn own_key(shared: &Shared) -> Result<(Arc<Region>, BlockCopyKey), ReplicationError> {
     let state = shared.region.state();
     let out_of_date = || ReplicationError::Region("its state is out of date".to_owned());
     if state.fence_reason() == Some(FenceReason::NewIncarnation) {

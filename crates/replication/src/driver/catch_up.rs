@@ -1,6 +1,9 @@
-//! After a node starts, waits briefly until its region has received what reachable peers hold for it. A
-//! region that was down would otherwise accept access keys that were deleted meanwhile. A node does so again
-//! with its stand-in partners before it takes callers back from them, for example after a partition.
+//! After a node starts, waits until its region has received what the other regions hold for it. A region that was down
+//! would otherwise accept access keys that were deleted meanwhile. A node does so again before it takes callers back
+//! from its stand-in partners, for example after a partition.
+//!
+//! A partner that does not respond has left its revocations with a majority of the council. Any other majority includes
+//! one of those members, so a site that was wholly down waits until it has asked one.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -8,6 +11,7 @@ use std::time::Duration;
 
 use kms_domain::State;
 use kms_domain::model::rows::PeerRegion;
+use kms_domain::vocabulary::RegionName;
 use kms_proto::floor::is_below_floor;
 use kms_proto::internal::replication::v1 as pb;
 use tokio::task::JoinSet;
@@ -19,16 +23,22 @@ use super::heartbeat::problem_with;
 use super::{Handle, Shared, disables, partners};
 use crate::recovery::dismissal;
 
-/// Time limit for waiting for peers, from the moment this region has a quorum.
+/// Time limit for waiting for all of a peer's records. Only the changes in its queue are awaited for longer.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
-/// Time limit for catching up with a partner that responds. It can be longer, because that partner serves the callers.
+/// The same limit before a site takes its callers back. It can be longer, because the partner serves them.
 const RENEWED_CATCH_UP_MAX: Duration = Duration::from_secs(20);
+
+/// How long a site that was wholly down tries to reach a majority, and how long a peer's queue may stand still.
+const MAJORITY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How long a renewed catch-up is valid. A load balancer needs several successful probes in that time.
 const RENEWED_CATCH_UP_VALIDITY: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The pause before the peers are asked again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The progress of the renewed catch-up.
 #[derive(Clone, Copy, Default)]
@@ -39,11 +49,35 @@ pub(super) enum Progress {
     Finished(Instant),
 }
 
+/// The result of asking one peer, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Answer {
+    /// None of its nodes responds with a quorum.
+    Silent,
+    /// It responds, but waiting does not help. For example, it is too old, or is paired with another incarnation.
+    Incomplete,
+    /// This region has every revocation that the peer has for it.
+    Complete,
+}
+
 impl Handle {
-    /// Waits for a quorum of this region, and then up to 5 seconds for its peers. Call it once, at startup.
+    /// Waits for a quorum of this region, and then for its peers. Call it once, at startup.
     pub async fn catch_up(&self) {
-        wait_for_peers(&self.shared, |_| true, CATCH_UP_MAX).await;
-        self.shared.caught_up.cancel();
+        let shared = &self.shared;
+        quorum_state(shared).await;
+
+        // A node that restarts in a running site has missed nothing that the site knows.
+        let deadline = Instant::now() + MAJORITY_WAIT_MAX;
+        while !ask_peers(shared, |_| true, CATCH_UP_MAX).await && !shared.region.has_started_member().await {
+            if Instant::now() >= deadline {
+                tracing::warn!("serving although no majority of the regions could be asked for revocations");
+                break;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+
+        shared.region.record_start();
+        shared.caught_up.cancel();
     }
 
     /// Waits for a catch-up with the stand-in partners, unless one has just finished. The catch-up continues if the
@@ -61,7 +95,7 @@ impl Handle {
         if starts {
             let shared = Arc::clone(&self.shared);
             tokio::spawn(self.cancel.clone().run_until_cancelled_owned(async move {
-                wait_for_peers(
+                ask_peers(
                     &shared,
                     |peer| shared.partners.contains(&peer.name),
                     RENEWED_CATCH_UP_MAX,
@@ -91,60 +125,164 @@ impl Handle {
     }
 }
 
-/// Waits for a quorum of this region, and then up to `wait_max` for the selected peers.
-async fn wait_for_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> bool, wait_max: Duration) {
-    let state = loop {
+/// Asks the peers again for as long as this node serves without a partner's revocations. Never returns.
+pub(super) async fn make_up(shared: Arc<Shared>) {
+    shared.caught_up.cancelled().await;
+    loop {
+        sleep(RETRY_INTERVAL).await;
+
+        // A partner that responds makes up for it in its heartbeats.
+        let state = shared.region.state();
+        let is_missing = |peer: &Arc<PeerRegion>| {
+            shared.partners.update(&peer.name, |partner| partner.is_unchecked) == Some(true)
+                && !shared.responds(&peer.name)
+        };
+        let responding = state.other_members().filter(|peer| shared.responds(&peer.name));
+        if state.sites().any(is_missing) && state.is_majority_with(responding.count()) {
+            ask_peers(&shared, |peer| shared.partners.contains(&peer.name), CATCH_UP_MAX).await;
+        }
+    }
+}
+
+async fn quorum_state(shared: &Shared) -> Arc<State> {
+    loop {
         match shared
             .region
             .read(Instant::now() + shared.limits.region_timeout)
             .await
         {
-            Ok(state) => break state,
+            Ok(state) => return state,
             Err(_) => sleep(POLL_INTERVAL).await,
         }
-    };
-    let mut waits = JoinSet::new();
-    for peer in state.sites().filter(|peer| selects(peer)).cloned() {
-        let shared = Arc::clone(shared);
-        waits.spawn(async move {
-            let outcome = timeout(wait_max, wait_for_peer(&shared, &peer)).await;
-            if outcome.is_err() {
-                tracing::warn!(peer = %peer.name, "serving before all changes of this peer have arrived");
-            }
-            shared
-                .partners
-                .update(&peer.name, |partner| partner.is_unchecked = outcome != Ok(true));
-        });
     }
-    waits.join_all().await;
 }
 
-/// Returns `true` when one node of the peer reports nothing left to send, or `false` when none of them is reachable.
-async fn wait_for_peer(shared: &Arc<Shared>, peer: &Arc<PeerRegion>) -> bool {
+/// Catches up with the selected sites and, unless all partners answer, with the other members. Records which partners'
+/// revocations may be missing. Returns `false` if a partner is silent, and so are too many members.
+async fn ask_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> bool, wait_max: Duration) -> bool {
+    let state = quorum_state(shared).await;
+    let partners: Vec<&RegionName> = state
+        .sites()
+        .map(|peer| &peer.name)
+        .filter(|name| shared.partners.contains(name))
+        .collect();
+    let is_selected = |peer: &PeerRegion| state.shares_with(peer) && selects(peer);
+    let is_member = |name: &RegionName| state.other_members().any(|peer| peer.name == *name);
+
+    let mut waits = JoinSet::new();
+    for peer in state.peers() {
+        if is_selected(peer) || (!partners.is_empty() && is_member(&peer.name)) {
+            let (shared, peer) = (Arc::clone(shared), Arc::clone(peer));
+            waits.spawn(async move { (peer.name.clone(), ask_peer(&shared, &peer, wait_max).await) });
+        }
+    }
+
+    let mut answers: Vec<(RegionName, Answer)> = Vec::new();
+    let answer_of = |answers: &[(RegionName, Answer)], name: &RegionName| {
+        answers
+            .iter()
+            .find(|(peer, _)| peer == name)
+            .map(|(_, answer)| *answer)
+    };
+    let has_majority = |answers: &[(RegionName, Answer)], least: Answer| {
+        let members = answers
+            .iter()
+            .filter(|(name, answer)| *answer >= least && is_member(name));
+        state.is_majority_with(members.count())
+    };
+
+    while let Some(answer) = waits.join_next().await {
+        answers.extend(answer.ok());
+        let has_asked_sites = state
+            .peers()
+            .all(|peer| !is_selected(peer) || answer_of(&answers, &peer.name).is_some());
+        let has_heard_partners = partners
+            .iter()
+            .all(|name| answer_of(&answers, name) > Some(Answer::Silent));
+        if has_asked_sites && (has_heard_partners || has_majority(&answers, Answer::Complete)) {
+            break;
+        }
+    }
+
+    let mut is_settled = true;
+    for name in partners {
+        let answer = answer_of(&answers, name).unwrap_or(Answer::Silent);
+        let is_checked = answer == Answer::Complete
+            || (answer == Answer::Silent && has_majority(&answers, Answer::Complete));
+        shared
+            .partners
+            .update(name, |partner| partner.is_unchecked = !is_checked);
+        is_settled &= answer > Answer::Silent || has_majority(&answers, Answer::Incomplete);
+    }
+
+    // A fenced site serves only revocations, which must not wait.
+    is_settled || state.check_fence().is_err()
+}
+
+/// Returns the answer of the first of a peer's nodes that gives one.
+async fn ask_peer(shared: &Arc<Shared>, peer: &Arc<PeerRegion>, wait_max: Duration) -> Answer {
     let mut polls = JoinSet::new();
     for endpoint in shared.endpoints_of(peer) {
         let shared = Arc::clone(shared);
         let peer = Arc::clone(peer);
-        polls.spawn(async move { poll_endpoint(&shared, &peer, &endpoint).await });
+        polls.spawn(async move { poll_endpoint(&shared, &peer, &endpoint, wait_max).await });
     }
-    while let Some(polled) = polls.join_next().await {
-        if matches!(polled, Ok(Some(()))) {
-            return true;
+
+    let mut best = Answer::Silent;
+    while best != Answer::Complete
+        && let Some(polled) = polls.join_next().await
+    {
+        best = best.max(polled.ok().flatten().unwrap_or(Answer::Silent));
+    }
+    best
+}
+
+/// Follows the changes that a peer had queued or was holding for this region when it first responded.
+struct Backlog {
+    newest: Option<u64>,
+    /// What remained in the last response.
+    remaining: (u64, Option<u64>),
+    changed_at: Instant,
+}
+
+impl Backlog {
+    /// Returns whether any of them remain.
+    fn update(&mut self, state: &State, peer: &PeerRegion, response: &pb::GreetResponse) -> bool {
+        let newest = *self.newest.get_or_insert(response.newest_queued);
+        let oldest = response
+            .oldest_queued
+            .filter(|oldest| *oldest <= newest && !state.is_lost(&peer.name));
+
+        let remaining = (response.held_parcels, oldest);
+        if std::mem::replace(&mut self.remaining, remaining) != remaining {
+            self.changed_at = Instant::now();
         }
+        state.exchanges_parcels() && remaining != (0, None)
     }
-    false
 }
 
 /// Polls one node until its region has nothing left to send. `None` if the node is unreachable, rejects the
 /// call or has no quorum.
-async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Option<()> {
+async fn poll_endpoint(
+    shared: &Shared,
+    peer: &PeerRegion,
+    endpoint: &str,
+    wait_max: Duration,
+) -> Option<Answer> {
     let mut client = client(peer, endpoint, shared.dial.as_ref()).ok()?;
     let own = Arc::clone(shared.region.state().region()?);
     let is_partner = shared.partners.contains(&peer.name);
     let mut cursor = disables::Cursor::default();
 
-    let mut responded_at = Instant::now();
-    while !is_partner || responded_at.elapsed() < CATCH_UP_MAX {
+    let began = Instant::now();
+    let mut responded_at = began;
+    let mut backlog = Backlog {
+        newest: None,
+        remaining: (0, None),
+        changed_at: began,
+    };
+
+    while responded_at.elapsed() < CATCH_UP_MAX {
         // This region's reports make the partner queue records, so they must be finished before it counts those.
         let before = shared.region.state();
         let request = pb::GreetRequest {
@@ -154,44 +292,67 @@ async fn poll_endpoint(shared: &Shared, peer: &PeerRegion, endpoint: &str) -> Op
         let reply = timeout(shared.limits.heartbeat_timeout, client.greet(request))
             .await
             .ok()?;
-        if let Ok(response) = &reply {
-            dismissal::follow(shared, &peer.name, response.get_ref()).await;
-        }
 
-        match reply {
-            // Regions ship nothing to an incarnation that they have not pinned.
-            Ok(response) if problem_with(response.get_ref(), &own, peer).is_some() => return None,
-            // This region refuses the shipments of a peer that is too old.
-            Ok(response) if is_below_floor(response.get_ref().feature_level) => return None,
-            Ok(response) => {
-                responded_at = Instant::now();
-                let response = response.get_ref();
-                let is_current = partners::follow(shared, peer, response, true).await;
-                if is_current {
-                    cursor.advance(response);
-                    if !disables::is_last_page(response) {
-                        continue;
-                    }
-
-                    let awaits_partner = is_partner && before.awaits_successor(&peer.name);
-                    if !is_behind(&before, response) && !awaits_partner {
-                        return Some(());
-                    }
-                }
-            }
+        let response = match reply {
+            Ok(response) => response.into_inner(),
+            // Release 0.1.0 has no heartbeats.
+            Err(status) if status.code() == Code::Unimplemented => return Some(Answer::Incomplete),
             // Transport errors have a source. Without one, the node is up but busy or electing a leader.
             Err(status)
                 if status.source().is_none()
-                    && matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) => {}
+                    && matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) =>
+            {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
             Err(_) => return None,
+        };
+        responded_at = Instant::now();
+
+        // Regions ship nothing to an incarnation that they have not pinned, and refuse a peer that is too old.
+        dismissal::follow(shared, &peer.name, &response).await;
+        if problem_with(&response, &own, peer).is_some() || is_below_floor(response.feature_level) {
+            return Some(Answer::Incomplete);
         }
 
+        let is_current = partners::follow(shared, peer, &response, true).await;
+        if is_current {
+            cursor.advance(&response);
+            if !disables::is_last_page(&response) && began.elapsed() < MAJORITY_WAIT_MAX {
+                continue;
+            }
+        }
+
+        // Parcels may need a resolution that this region lacks, and after a split brain it may never adopt that.
+        let knows_resolutions = response.newest_resolution <= before.newest_resolution_number();
+        let has_backlog = backlog.update(&before, peer, &response);
+        if has_backlog && knows_resolutions {
+            if backlog.changed_at.elapsed() >= MAJORITY_WAIT_MAX {
+                return Some(Answer::Incomplete);
+            }
+        } else {
+            let awaits_partner = is_partner && before.awaits_successor(&peer.name);
+            if is_current && !has_backlog && !is_behind(&before, &response) && !awaits_partner {
+                return Some(Answer::Complete);
+            }
+
+            if began.elapsed() >= wait_max {
+                tracing::warn!(peer = %peer.name, "serving before all changes of this peer have arrived");
+                let has_parcels = before.exchanges_parcels() && before.partnership(&peer.name).is_some();
+                let has_revocations = is_current && knows_resolutions && (has_parcels || !is_partner);
+                return Some(if has_revocations {
+                    Answer::Complete
+                } else {
+                    Answer::Incomplete
+                });
+            }
+        }
         sleep(POLL_INTERVAL).await;
     }
     None
 }
 
 pub(super) fn is_behind(state: &State, peer: &pb::GreetResponse) -> bool {
-    let resolution = state.newest_resolution().map_or(0, |newest| newest.number);
-    peer.pending_records() > 0 || (state.is_council_member() && peer.newest_resolution > resolution)
+    peer.pending_records() > 0
+        || (state.is_council_member() && peer.newest_resolution > state.newest_resolution_number())
 }

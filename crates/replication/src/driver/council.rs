@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::ballot::{Attempt, consents, run_ballot};
 use super::connection::{call_any, call_with_timeout};
+use super::parcels::collect_before_adopting;
 use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::frame::Route;
@@ -76,7 +77,7 @@ impl Handle {
             {
                 Attempt::Decided(resolution) => {
                     // The council has decided. This writes its decision to the region's own Raft log.
-                    propose(shared, Command::AdoptResolution(resolution), deadline).await?;
+                    adopt(shared, *resolution).await?;
                 }
                 Attempt::Preempted(_) if Instant::now() >= deadline => {
                     return Err(CouncilError::TooFewVotes(
@@ -231,6 +232,15 @@ pub(crate) async fn propose(
     }
 }
 
+/// Writes a decided resolution to this region's log.
+async fn adopt(shared: &Arc<Shared>, resolution: Resolution) -> Result<(), CouncilError> {
+    Box::pin(collect_before_adopting(shared, &resolution)).await;
+
+    let deadline = Instant::now() + shared.limits.region_timeout;
+    let command = Command::AdoptResolution(Box::new(resolution));
+    propose(shared, command, deadline).await.map(drop)
+}
+
 /// While this node leads, fetches the newer resolutions that peers report in heartbeats.
 pub(super) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
     loop {
@@ -245,9 +255,9 @@ pub(super) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
 }
 
 /// Fetches resolutions from the peers that report newer ones, until one fetch makes progress.
-async fn fetch_newer_resolutions(shared: &Shared) {
+async fn fetch_newer_resolutions(shared: &Arc<Shared>) {
     let state = shared.region.state();
-    let held = newest(&state);
+    let held = state.newest_resolution_number();
     for peer in state.peers() {
         let heartbeat = shared.heartbeats.of(&peer.name);
         // Skip peers whose last heartbeat failed. Their report may be stale, and another peer has the
@@ -258,7 +268,7 @@ async fn fetch_newer_resolutions(shared: &Shared) {
             continue;
         }
         match fetch(shared, &state, &peer.name).await {
-            Ok(()) if newest(&shared.region.state()) > held => return,
+            Ok(()) if shared.region.state().newest_resolution_number() > held => return,
             Ok(()) => {}
             Err(problem) => {
                 tracing::debug!(peer = %peer.name, %problem, "failed to fetch council resolutions");
@@ -267,17 +277,11 @@ async fn fetch_newer_resolutions(shared: &Shared) {
     }
 }
 
-fn newest(state: &State) -> u64 {
-    state.newest_resolution().map_or(0, |newest| newest.number)
-}
-
 /// Fetches, verifies and adopts one page of resolutions.
-async fn fetch(shared: &Shared, state: &State, from: &RegionName) -> Result<(), String> {
+async fn fetch(shared: &Arc<Shared>, state: &State, from: &RegionName) -> Result<(), String> {
     let chain = fetch_trusted(shared, state, from).await?;
     for resolution in chain {
-        let deadline = Instant::now() + shared.limits.region_timeout;
-        let command = Command::AdoptResolution(Box::new(resolution));
-        propose(shared, command, deadline)
+        adopt(shared, resolution)
             .await
             .map_err(|error| error.to_string())?;
     }
@@ -292,10 +296,10 @@ async fn fetch_trusted(shared: &Shared, state: &State, from: &RegionName) -> Res
 
     let mut before = state.council().to_vec();
     let mut previous = state.newest_resolution().map_or([0; 32], |newest| newest.digest);
-    let mut concerned = newest(state) > 0;
+    let mut concerned = state.newest_resolution_number() > 0;
     let mut chain = Vec::new();
     while chain.len() < FIRST_RESOLUTIONS_MAX {
-        let after = newest(state) + chain.len() as u64;
+        let after = state.newest_resolution_number() + chain.len() as u64;
         let response = call(shared, state, &peer, Question::ResolutionsAfter(after)).await;
         let page = response.map_err(|error| error.to_string())?.resolutions;
         if page.is_empty() {

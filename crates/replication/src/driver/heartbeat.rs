@@ -77,6 +77,8 @@ pub struct HeartbeatResponse {
     pub pending_records: u64,
     /// Whether it stores blocks of an earlier incarnation of this region.
     pub has_former_blocks: bool,
+    /// How many parcels it holds for this region.
+    pub held_parcels: u64,
 }
 
 impl HeartbeatResponse {
@@ -466,6 +468,7 @@ fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatRes
         settled_resolution: response.settled_resolution,
         pending_records: response.pending_records(),
         has_former_blocks: response.has_former_blocks,
+        held_parcels: response.held_parcels,
     }
 }
 

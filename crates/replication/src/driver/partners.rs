@@ -46,6 +46,8 @@ pub(super) struct Partner {
     pub(super) superseded: Option<[u8; 32]>,
     /// The checksum of its aliases in its last response.
     pub(super) aliases_checksum: Option<u64>,
+    /// Since when this node, as the leader, has failed to leave changes for it with a majority.
+    pub(super) unshared_since: Option<Instant>,
 }
 
 /// The configured partners, which need not be paired yet.
@@ -67,6 +69,10 @@ impl Partners {
         self.0.contains_key(region)
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &RegionName> {
+        self.0.keys()
+    }
+
     /// Returns `None` if the region is not a partner.
     pub(super) fn update<T>(&self, region: &RegionName, update: impl FnOnce(&mut Partner) -> T) -> Option<T> {
         Some(update(
@@ -79,6 +85,24 @@ impl Partners {
     }
 }
 
+impl Shared {
+    /// Whether the last heartbeat to a peer succeeded.
+    pub(super) fn responds(&self, peer: &RegionName) -> bool {
+        self.heartbeats
+            .of(peer)
+            .is_some_and(|last| last.problem.is_none())
+    }
+
+    /// See [`Handle::may_reach`].
+    pub(super) fn may_reach(&self, peer: &RegionName) -> bool {
+        let is_out_of_reach = self.heartbeats.of(peer).is_some_and(|last| {
+            (last.problem.is_some() && last.silent_for >= UNREACHABLE_AFTER)
+                || last.feature_level.is_some_and(is_below_floor)
+        });
+        !is_out_of_reach && !self.region.state().is_lost(peer)
+    }
+}
+
 impl Handle {
     /// Whether a peer is a stand-in partner.
     pub fn is_partner(&self, peer: &RegionName) -> bool {
@@ -88,10 +112,7 @@ impl Handle {
     /// Whether a peer may respond: it is not declared lost or too old, and its heartbeats have not been failing for seconds.
     /// A failure of the first heartbeat is not enough, because that tries only one of the peer's nodes.
     pub fn may_reach(&self, peer: &RegionName) -> bool {
-        let has_failed = self
-            .heartbeat(peer)
-            .is_some_and(|last| last.problem.is_some() && last.silent_for >= UNREACHABLE_AFTER);
-        !has_failed && !self.is_below_floor(peer) && !self.shared.region.state().is_lost(peer)
+        self.shared.may_reach(peer)
     }
 
     /// Whether a peer is too old, or its heartbeats have been failing for seconds or since this node started.
@@ -166,7 +187,7 @@ impl Handle {
         self.await_sharing(is_shared, deadline).await;
     }
 
-    async fn await_sharing(&self, mut is_shared: impl FnMut(&State) -> bool, deadline: Instant) {
+    pub(super) async fn await_sharing(&self, mut is_shared: impl FnMut(&State) -> bool, deadline: Instant) {
         let region = &self.shared.region;
         let now = Instant::now();
         let deadline = now + SHARING_WAIT_MAX.min(deadline.saturating_duration_since(now) / 2);
@@ -178,9 +199,11 @@ impl Handle {
         }
     }
 
+    /// The partners that are worth waiting for. One whose changes had to be left with other members is not.
     fn reachable_partners<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a RegionName> {
         let peers = state.peers().map(|peer| &peer.name);
-        peers.filter(|peer| self.is_partner(peer) && self.may_reach(peer))
+        peers
+            .filter(|peer| self.is_partner(peer) && self.may_reach(peer) && !state.has_left_changes_for(peer))
     }
 
     fn awaited_records(&self, state: &State, key: Option<KeyName>) -> Vec<(RegionName, RecordId)> {
@@ -225,6 +248,7 @@ pub(super) async fn follow(
         && shared.partners.update(&peer.name, |partner| partner.is_unchecked) == Some(true)
         && disables::is_last_page(response)
         && !is_behind(&state, response)
+        && response.oldest_queued.is_none()
         && !state.awaits_successor(&peer.name);
     shared.partners.update(&peer.name, |partner| {
         partner.is_unchecked &= !has_made_up;

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::ReplicationError;
-use crate::driver::{Clock, outcome_name};
-use crate::frame::{Route, split_batch};
+use crate::driver::{Clock, Shared, outcome_name};
+use crate::frame::{Route, SignedShipment, split_batch};
 use crate::key_ring::KeyRing;
 use crate::limits::{REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
 use crate::local_region::LocalRegion;
@@ -27,6 +27,9 @@ use crate::reseal::HpkeReseal;
 /// Maximum attempts to decrypt and rewrap a shipment. It is repeated if the wrapping key changes before the
 /// commit.
 const OPENINGS_MAX: usize = 3;
+
+/// Maximum passes over the shipments of a parcel. An access key can need its account, and a grant its key.
+const PARCEL_ROUNDS_MAX: usize = 3;
 
 const UNEXPECTED_REPLY: ReplicationError =
     ReplicationError::InvalidResponse("unexpected reply from the state machine");
@@ -92,12 +95,9 @@ impl Call {
         state: &State,
         batch: &[u8],
     ) -> Result<Vec<Result<(SealedShipment, Evaluation), ReplicationError>>, ReplicationError> {
-        let signer = RegionVerifyingKey::from_bytes(self.peer.signing_public);
         let signed = split_batch(batch, REQUEST_SHIPMENTS_MAX)?;
         let open = |signed| {
-            self.route.verify(&signed, &signer)?;
-            let shipment = decode_sealed_shipment(signed.shipment)
-                .map_err(|error| ReplicationError::Shipment(error.to_string()))?;
+            let shipment = open_shipment(&self.route, &self.peer, &signed)?;
             let evaluation = self.evaluate(state, &shipment);
             Ok((shipment, evaluation))
         };
@@ -151,12 +151,13 @@ impl Call {
         })
     }
 
-    async fn receipt_for(
-        self: Arc<Self>,
+    /// Proposes a shipment's command, if it has one. Returns the outcome, and a state that includes it.
+    async fn commit(
+        self: &Arc<Self>,
         mut state: Arc<State>,
-        shipment: SealedShipment,
+        shipment: &SealedShipment,
         mut evaluation: Evaluation,
-    ) -> Result<pb::ShipmentResponse, ReplicationError> {
+    ) -> Result<(Arc<State>, AnyOutcome), ReplicationError> {
         let mut openings = 1;
         let (state, outcome) = loop {
             let command = match evaluation {
@@ -174,7 +175,7 @@ impl Call {
 
             // The command's guard was stale, so evaluate the shipment again against the newer state.
             let opening = {
-                let call = Arc::clone(&self);
+                let call = Arc::clone(self);
                 let state = state.clone();
                 let shipment = shipment.clone();
                 move || call.evaluate(&state, &shipment)
@@ -184,6 +185,16 @@ impl Call {
             })?;
         };
         PeerMetrics::of(&self.peer.name).received(outcome_name(&outcome));
+        Ok((state, outcome))
+    }
+
+    async fn receipt_for(
+        self: Arc<Self>,
+        state: Arc<State>,
+        shipment: SealedShipment,
+        evaluation: Evaluation,
+    ) -> Result<pb::ShipmentResponse, ReplicationError> {
+        let (state, outcome) = self.commit(state, &shipment, evaluation).await?;
 
         let receipt = any_receipt(&state, &shipment, outcome).ok_or(UNEXPECTED_REPLY)?;
         let reseal = HpkeReseal::new(&state, self.key_ring.as_ref());
@@ -205,6 +216,87 @@ impl Call {
     fn proposal(&self, command: Command) -> Proposal {
         Proposal::internal((self.clock)(), command)
     }
+}
+
+/// Verifies the sender's signature on a shipment, and decodes it.
+fn open_shipment(
+    route: &Route,
+    sender: &PeerRegion,
+    signed: &SignedShipment<'_>,
+) -> Result<SealedShipment, ReplicationError> {
+    route.verify(signed, &RegionVerifyingKey::from_bytes(sender.signing_public))?;
+    decode_sealed_shipment(signed.shipment).map_err(|error| ReplicationError::Shipment(error.to_string()))
+}
+
+/// Applies the shipments from a partner's parcels. They get no receipts: the partner ships the records again later.
+///
+/// # Errors
+/// If a proposal fails, after all the others have been tried. A refusal by the rules is no error.
+pub(crate) async fn apply_shipments(
+    shared: &Shared,
+    peer: &Arc<PeerRegion>,
+    batch: Vec<u8>,
+) -> Result<(), ReplicationError> {
+    let failed = |_| ReplicationError::Region("the task that applies a shipment failed".to_owned());
+    let route = Route::between(&*shared.own_region()?, peer).reversed();
+    let opening = {
+        let (route, peer) = (route.clone(), Arc::clone(peer));
+        move || {
+            let signed = split_batch(&batch, usize::MAX)?;
+            signed
+                .iter()
+                .map(|signed| open_shipment(&route, &peer, signed))
+                .collect()
+        }
+    };
+    let opened: Result<Vec<SealedShipment>, _> =
+        tokio::task::spawn_blocking(opening).await.map_err(failed)?;
+    let (mut pending, mut outcome) = (opened?, Ok(()));
+
+    // The shipments are proposed concurrently, so one may be refused only because it has overtaken its account or key.
+    for _ in 0..PARCEL_ROUNDS_MAX {
+        let tried = std::mem::take(&mut pending);
+        for chunk in tried.chunks(REQUEST_SHIPMENTS_MAX) {
+            let call = Arc::new(Call {
+                region: Arc::clone(&shared.region),
+                key_ring: Arc::clone(&shared.key_ring),
+                clock: Arc::clone(&shared.clock),
+                peer: Arc::clone(peer),
+                route: route.clone(),
+                deadline: Instant::now() + shared.limits.region_timeout,
+                is_partner: true,
+            });
+            let state = call.region.read(call.deadline).await?;
+
+            let evaluating = {
+                let (call, state, chunk) = (Arc::clone(&call), Arc::clone(&state), chunk.to_vec());
+                move || {
+                    Vec::from_iter(
+                        chunk
+                            .into_iter()
+                            .map(|shipment| (call.evaluate(&state, &shipment), shipment)),
+                    )
+                }
+            };
+            let mut commits = JoinSet::new();
+            for (evaluation, shipment) in tokio::task::spawn_blocking(evaluating).await.map_err(failed)? {
+                let (call, state) = (Arc::clone(&call), Arc::clone(&state));
+                commits.spawn(async move { (call.commit(state, &shipment, evaluation).await, shipment) });
+            }
+
+            while let Some(committed) = commits.join_next().await {
+                match committed.map_err(failed)? {
+                    (Ok((_, answer)), shipment) => pending.extend(answer.is_refusal().then_some(shipment)),
+                    (Err(error), _) => outcome = Err(error),
+                }
+            }
+        }
+
+        if pending.len() == tried.len() {
+            break;
+        }
+    }
+    outcome
 }
 
 /// Replaces the receipts that do not fit into one response, so that the peer ships their records again.

@@ -19,6 +19,7 @@ use tonic::Status;
 
 use super::admission::Admitted;
 use super::{Caller, Receiver};
+use crate::driver::parcels::collect_before_adopting;
 use crate::key_name::{decode_key_name, encode_key_name};
 use crate::key_ring::KeyRing;
 use crate::recovery::inventory::scan;
@@ -138,6 +139,9 @@ impl Receiver {
             return Ok(refusal(&reason));
         }
 
+        if let Some(driver) = &self.driver {
+            Box::pin(collect_before_adopting(&driver.shared, &resolution)).await;
+        }
         let proposal = Proposal::internal((self.clock)(), Command::AdoptResolution(Box::new(resolution)));
         let applied = self.region.propose(proposal, deadline).await;
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;

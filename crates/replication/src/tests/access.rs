@@ -178,6 +178,9 @@ impl World {
                     .await,
             ],
             "`CopyBlocks`" => vec![is_admitted(receiver.copy_blocks(self.empty()).await)],
+            "`DeliverParcel`" => vec![is_admitted(receiver.deliver_parcel(self.empty()).await)],
+            "`HoldParcel`" => vec![is_admitted(receiver.hold_parcel(self.empty()).await)],
+            "`CollectParcels`" => vec![is_admitted(receiver.collect_parcels(self.empty()).await)],
             "`HandOn`" => vec![is_admitted(receiver.hand_on(self.empty()).await)],
             "`ReserveKmipChange`" => vec![is_admitted(receiver.reserve_kmip_change(self.empty()).await)],
             "`ReportLastUses`" => vec![is_admitted(receiver.report_last_uses(self.empty()).await)],
@@ -241,7 +244,7 @@ fn is_admitted<T>(outcome: Result<T, Status>) -> bool {
 #[tokio::test]
 async fn receiver_enforces_every_cell_of_the_documented_table() {
     let table = documented_table();
-    assert_eq!(table.len(), 17);
+    assert_eq!(table.len(), 20);
 
     // Without any condition, everything is served.
     for condition in Condition::ALL.map(Some).into_iter().chain([None]) {

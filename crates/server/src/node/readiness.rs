@@ -125,7 +125,7 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
     }
     if !conditions.caught_up {
         return not_serving(
-            "this node has just started and is waiting up to 5 s for changes from peer regions",
+            "this node has just started and is asking the other regions for the revocations that it has missed",
         );
     }
     conditions

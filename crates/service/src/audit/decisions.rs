@@ -35,6 +35,9 @@ fn describe(reason: &Reason) -> String {
         Reason::Disputed => {
             "refused: a setting is disputed since a failover, and its other value denies this".into()
         }
+        Reason::AddressedRegion => {
+            "refused: the addressed region's copy of the key does not allow this".into()
+        }
         Reason::OtherAccount => "refused: the account that owns it does not let the caller in".into(),
         Reason::AccessKeyEnded => "refused: the access key has ended or changed".into(),
         Reason::UserSessionCallsIam => "refused: a user's session does not manage users".into(),

@@ -2,11 +2,12 @@
 
 use super::Authorizer;
 use crate::change::AuthorizedChange;
+use crate::stand_in::addressed_copy::{impose, manages_record, record_command};
 use crate::stand_in::{
     check_has_grants, check_has_material, check_manageable, check_manager, check_shared, local_reference,
 };
 use crate::validation::{KeyForms, key_reference};
-use kms_authz::{Authorized, Resource};
+use kms_authz::{Authorized, Resource, stand_in_serves};
 use kms_domain::key_states::check_state;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::{Key, KeyName};
@@ -266,27 +267,44 @@ impl<'a> Authorizer<'a> {
         }
     }
 
-    fn resolved(&self, resolved: Resolved, grant: Option<&Grant>) -> Result<AuthorizedKey, OperationError> {
+    fn resolved(
+        &self,
+        mut resolved: Resolved,
+        grant: Option<&Grant>,
+    ) -> Result<AuthorizedKey, OperationError> {
         let allowed = self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?;
 
         let mut addressed_arn = None;
+        let mut changes_record = false;
         if let Some(addressed) = &self.context.addressed_region {
             check_shared(self.state, &resolved, addressed)?;
-            check_manageable(&resolved, self.call.action)?;
+
+            let settings = self.state.peer_key(addressed, &resolved.name());
+            changes_record = settings
+                .as_ref()
+                .is_some_and(|settings| manages_record(self.state, settings, &resolved, self.call.action));
+            if !changes_record {
+                check_manageable(&resolved, self.call.action)?;
+            }
             check_has_grants(self.state, addressed, self.call.action)?;
             check_has_material(self.state, &resolved, addressed, self.call.action)?;
+
+            if let Some(settings) = settings.filter(|_| changes_record || stand_in_serves(self.call.action)) {
+                impose(&settings, &mut resolved, self.call.action, self.context.time)?;
+            }
             addressed_arn = Some(Box::new(KeyArn {
                 region: addressed.clone(),
                 ..resolved.arn
             }));
         }
 
-        if let Some(routing) = &self.call.routing {
+        if let Some(routing) = self.call.routing.as_ref().filter(|_| !changes_record) {
             routing.record_key(self.call, &resolved.key);
         }
         Ok(AuthorizedKey {
             allowed,
             addressed_arn,
+            changes_record,
             operation: self.call.action,
             resolved,
         })
@@ -330,6 +348,8 @@ pub struct AuthorizedKey {
     operation: Operation,
     resolved: Resolved,
     addressed_arn: Option<Box<KeyArn>>,
+    /// Whether a change applies to the record of the addressed region's copy, and not to this region's copy.
+    changes_record: bool,
 }
 
 impl AuthorizedKey {
@@ -354,7 +374,7 @@ impl AuthorizedKey {
         &self.resolved.arn
     }
 
-    /// The key's stored row.
+    /// The key's row. At a stand-in, it may have the settings of the addressed region's copy.
     pub fn row(&self) -> &Key {
         &self.resolved.key
     }
@@ -376,6 +396,11 @@ impl AuthorizedKey {
 
     /// Builds a change that carries `command` and the guard of this authorization.
     pub fn to_change(&self, command: Command) -> AuthorizedChange {
+        let command = if self.changes_record {
+            record_command(command, self.local_arn(), self.arn())
+        } else {
+            command
+        };
         AuthorizedChange::new(&self.allowed, command)
     }
 }

@@ -156,6 +156,7 @@ impl<'a> Commit<'a> {
                     reply,
                     allowed: (),
                     is_repeated: true,
+                    log_index: 0,
                     view,
                 }));
             }
@@ -185,6 +186,7 @@ impl<'a> Commit<'a> {
             reply,
             allowed: (),
             is_repeated: false,
+            log_index: applied.log_index,
             view,
         }))
     }

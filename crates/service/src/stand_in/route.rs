@@ -12,8 +12,7 @@ use kms_domain::{KmsError, Operation};
 use kms_platform::errors::{Cause, OperationError};
 
 /// Names the revocation that needs no other region.
-pub const BLOCK_ADVICE: &str =
-    "have an operator run `kmsctl blocks add IDENTITY --all-regions --reason TEXT`";
+pub const BLOCK_ADVICE: &str = "have an operator run `kmsctl blocks add IDENTITY --reason TEXT`";
 
 /// What this region does with a KMS call that is addressed to another region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

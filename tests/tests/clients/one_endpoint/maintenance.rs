@@ -127,7 +127,7 @@ async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
         );
         let blocked = caller.create_user("blocked").await?;
         site.run(&format!(
-            "kmsctl -c eu-west-1 blocks add {} --reason test",
+            "kmsctl -c eu-west-1 blocks add {} --this-region --reason test",
             blocked["AccessKeyId"]
         ))
         .await?;

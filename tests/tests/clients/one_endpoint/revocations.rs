@@ -36,7 +36,7 @@ fn id_of(arn: &str) -> &str {
 /// Blocks an access key in all regions while us-east-1, the default context, is down.
 async fn block_in_outage(site: &Site, access_key: &Value) -> anyhow::Result<()> {
     let command = format!(
-        "! kmsctl blocks add {} --all-regions --reason test 2>&1",
+        "kmsctl blocks add {} --reason test 2>&1",
         access_key["AccessKeyId"]
     );
     let printed = site.run(&command).await?;
@@ -78,8 +78,10 @@ async fn blocks_and_disables_hold_in_an_outage_and_after_it() -> anyhow::Result<
         let (early_id, late_id) = (&early["AccessKeyId"], &late["AccessKeyId"]);
         let (as_early, as_late) = (encrypt(early.clone(), &key), encrypt(late.clone(), &key));
         let (with_shared, with_direct) = (encrypt(ADMIN, &shared), encrypt(ADMIN, &direct));
-        site.run(&format!("kmsctl blocks add {early_id} --reason test"))
-            .await?;
+        site.run(&format!(
+            "kmsctl blocks add {early_id} --this-region --reason test"
+        ))
+        .await?;
 
         site.signal(&[1], Signal::SIGKILL)?;
         caller.succeeds(&as_late).await?;

@@ -48,7 +48,7 @@ async fn revocations_work_beside_a_partner_of_the_previous_release() -> anyhow::
     .await?;
 
     let id = caller.access_key_id();
-    for options in ["--reason test", "--reason test --all-regions"] {
+    for options in ["--reason test --this-region", "--reason test"] {
         kmsctl(format!("-c {EAST} blocks add {id} {options}"))?;
         expect(EAST, "Encrypt", &linked, "UnrecognizedClient").await?;
         expect(WEST, "Encrypt", &linked, "DependencyTimeout").await?;

@@ -1,6 +1,6 @@
 //! Short histories in which one site acknowledges a call that the other does not hear of in time.
 
-use super::{OWNER, PARTNER, STAND_IN, Sites, encrypt, on};
+use super::{OWNER, PARTNER, STAND_IN, Sites, WITNESS, encrypt, on};
 use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{self, CALL, SETTLED, any_kms, describe, new_user, reported};
@@ -67,7 +67,9 @@ async fn second_failover_keeps_a_key_whose_deletion_was_cancelled() -> anyhow::R
     let ciphertext_blob = calls::encrypt(&mut kms, &key, b"kept").await?;
     sites.schedule_deletion(&key).await?;
 
+    // The witness is down during the cancellation, because it would keep it for the owner.
     sites.fail_over().await?;
+    sites.kill(WITNESS)?;
     sites
         .expect(STAND_IN, "CancelKeyDeletion", on(&key), &key)
         .await?;
@@ -75,6 +77,7 @@ async fn second_failover_keeps_a_key_whose_deletion_was_cancelled() -> anyhow::R
     sites.call(STAND_IN, "Encrypt", encrypt(&key)).await?;
 
     sites.kill(SUCCESSOR)?;
+    sites.cluster.bring_up_region(WITNESS).await?;
     sites.cluster.bring_up_region(LOST).await?;
     let promote = format!("-c {LOST} disaster promote --lost {SUCCESSOR} --reason test --yes");
     sites.prints(&promote, "").await?;
@@ -120,10 +123,9 @@ async fn cancellation_outlasts_the_dismissal_of_its_site() -> anyhow::Result<()>
     let key = sites.create_copied_key().await?;
     sites.schedule_deletion(&key).await?;
 
-    sites.kill(SUCCESSOR)?;
+    sites.leave_owner_alone()?;
     sites.call(OWNER, "CancelKeyDeletion", on(&key)).await?;
-    sites.kill(LOST)?;
-    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    sites.swap_owner_for_others().await?;
     sites.promote().await?;
     sites
         .expect(STAND_IN, "DescribeKey", on(&key), "PendingDeletion")
@@ -197,10 +199,9 @@ async fn returning_site_deactivates_only_what_its_successor_has_not_seen() -> an
     set(LOST, "disable", enabled.access_key_id()).await?;
     sites.await_delivery(LOST, SUCCESSOR).await?;
 
-    sites.kill(SUCCESSOR)?;
+    sites.leave_owner_alone()?;
     set(LOST, "disable", revoked.access_key_id()).await?;
-    sites.kill(LOST)?;
-    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    sites.swap_owner_for_others().await?;
     sites.promote().await?;
     set(SUCCESSOR, "enable", enabled.access_key_id()).await?;
 
@@ -275,10 +276,9 @@ async fn access_key_that_a_lost_site_enabled_waits_for_an_operator() -> anyhow::
     set_all("disable")?;
     sites.await_delivery(LOST, SUCCESSOR).await?;
 
-    sites.kill(SUCCESSOR)?;
+    sites.leave_owner_alone()?;
     set_all("enable")?;
-    sites.kill(LOST)?;
-    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    sites.swap_owner_for_others().await?;
     sites.promote().await?;
     sites.cluster.bring_up_region(LOST).await?;
     reported(&sites.cluster, "settings_disputed", "2 resources").await?;

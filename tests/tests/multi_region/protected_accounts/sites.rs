@@ -176,6 +176,19 @@ impl Sites {
         Ok(())
     }
 
+    /// Kills the partner and the witness, so that no other region hears of the owner's next changes.
+    pub(super) fn leave_owner_alone(&self) -> anyhow::Result<()> {
+        self.kill(SUCCESSOR)?;
+        self.kill(WITNESS)
+    }
+
+    /// Kills the owner, and then starts the partner and the witness again.
+    pub(super) async fn swap_owner_for_others(&self) -> anyhow::Result<()> {
+        self.kill(LOST)?;
+        self.cluster.bring_up_region(WITNESS).await?;
+        self.cluster.bring_up_region(SUCCESSOR).await
+    }
+
     pub(super) fn kill(&self, region: &str) -> anyhow::Result<()> {
         self.cluster.kill(&NodeName::new(region, 1))
     }

@@ -103,11 +103,26 @@ async fn restore_keeps_blocks_and_reports_revoked_grants() -> anyhow::Result<()>
     json(
         &cluster,
         LOST,
-        &["blocks", "add", &user_arn("cleared"), "--reason", "a mistake"],
+        &[
+            "blocks",
+            "add",
+            &user_arn("cleared"),
+            "--this-region",
+            "--reason",
+            "a mistake",
+        ],
     )?;
-    json(&cluster, LOST, &["blocks", "remove", &user_arn("cleared")])?;
+    json(
+        &cluster,
+        LOST,
+        &["blocks", "remove", &user_arn("cleared"), "--this-region"],
+    )?;
     for who in [&user_arn("thief"), &newcomer.access_key_id] {
-        json(&cluster, LOST, &["blocks", "add", who, "--reason", "INC-4211"])?;
+        json(
+            &cluster,
+            LOST,
+            &["blocks", "add", who, "--this-region", "--reason", "INC-4211"],
+        )?;
     }
     let blocks = json(&cluster, LOST, &["blocks", "list"])?;
 
@@ -170,7 +185,14 @@ async fn restore_keeps_blocks_and_reports_revoked_grants() -> anyhow::Result<()>
     let added = json(
         &cluster,
         LOST,
-        &["blocks", "add", &user_arn("cleared"), "--reason", "INC-4212"],
+        &[
+            "blocks",
+            "add",
+            &user_arn("cleared"),
+            "--this-region",
+            "--reason",
+            "INC-4212",
+        ],
     )?;
     assert_eq!(added["PeersWithoutCopy"], Value::from(vec![OTHER]));
     cluster.passed();

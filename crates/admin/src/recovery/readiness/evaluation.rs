@@ -18,7 +18,7 @@ use kms_domain::{Operation, Resolved};
 use kms_platform::errors::OperationError;
 use kms_policy::Layer;
 use kms_proto::admin::v1;
-use kms_service::stand_in::check_shared;
+use kms_service::stand_in::{check_shared, impose};
 use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 
@@ -117,12 +117,27 @@ impl<'s> Outage<'s> {
         if check_state(self.state, &resolved.key, Operation::Decrypt, &resolved.arn).is_err() {
             return Err(Some(Cause::KeyState(key)));
         }
-        match alias {
-            Some(alias) => {
-                find(KeyReference::Alias(alias.clone())).ok_or_else(|| Some(Cause::Alias(key, alias.clone())))
-            }
-            None => Ok(resolved),
+
+        let resolved = match alias {
+            Some(alias) => find(KeyReference::Alias(alias.clone()))
+                .ok_or_else(|| Some(Cause::Alias(key, alias.clone())))?,
+            None => resolved,
+        };
+        if self.is_refused_by_record(&resolved) {
+            return Err(Some(Cause::Lag));
         }
+        Ok(resolved)
+    }
+
+    /// Whether the stand-in's record of the lost region's copy refuses the key. That is a finding only if the record is
+    /// out of date, because the lost region otherwise refuses the key too.
+    fn is_refused_by_record(&self, own: &Resolved) -> bool {
+        let record = self.state.peer_key(&self.lost, &own.name());
+        record.filter(|_| self.is_stand_in()).is_some_and(|record| {
+            let mut there = own.clone();
+            impose(&record, &mut there, Operation::Decrypt, self.now).is_err()
+                || check_state(self.state, &there.key, Operation::Decrypt, &there.arn).is_err()
+        })
     }
 
     /// Returns the holder of an access key, or a role's session that the lost region has just issued.
@@ -298,7 +313,13 @@ impl<'s> Outage<'s> {
             }
             (Reason::Disputed, _) => Cause::Disputed,
             (Reason::NotAllowedForGuest, _) => Cause::GuestSession,
-            (Reason::AccessKeyEnded | Reason::AccountNotActive | Reason::PolicyMissing, _) => Cause::Lag,
+            (
+                Reason::AccessKeyEnded
+                | Reason::AccountNotActive
+                | Reason::PolicyMissing
+                | Reason::AddressedRegion,
+                _,
+            ) => Cause::Lag,
             _ => Cause::KeyPolicy(key),
         })
     }

@@ -2,9 +2,10 @@
 
 mod all_regions;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use kms_proto::admin::v1::{
     BlockIdentityRequest, BlockIdentityResponse, ListBlocksRequest, UnblockIdentityRequest,
+    UnblockIdentityResponse,
 };
 
 use crate::connection::Connection;
@@ -19,13 +20,13 @@ pub(crate) enum BlocksCommand {
     /// Reject all requests of an identity
     #[command(after_help = "\
 A block takes effect immediately, even if the home region of the identity's account is unreachable.
-It applies to this region, and to the calls that a stand-in serves for it.
+It applies in every region. A stand-in partner that is down gets it before it serves again.
 
---all-regions uses the context that is named after each region. It fails if a region has not confirmed
-the block, and is safe to repeat.
+The command uses the context that is named after each region. It fails if a region has neither confirmed
+the block nor has a partner that sends it, and is safe to repeat.
 
 Example:
-  kmsctl blocks add AKIAIOSFODNN7EXAMPLE --all-regions --reason INC-4211")]
+  kmsctl blocks add AKIAIOSFODNN7EXAMPLE --reason INC-4211")]
     Add {
         /// Account ID, access key ID, or ARN of a user or role
         #[arg(value_name = "IDENTITY")]
@@ -33,24 +34,33 @@ Example:
         /// Reason to write to the audit trail, such as an incident number
         #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// Block the identity in every paired region too
-        #[arg(long)]
-        all_regions: bool,
+        #[command(flatten)]
+        regions: Regions,
     },
-    /// Unblock an identity
+    /// Unblock an identity in every region
     Remove {
         /// The identity, as `kmsctl blocks list` shows it
         #[arg(value_name = "IDENTITY")]
         who: String,
-        /// Unblock the identity in every paired region too; implies --lift-partners
-        #[arg(long)]
-        all_regions: bool,
-        /// Also stop enforcing the stand-in partners' blocks of the identity in this region
+        #[command(flatten)]
+        regions: Regions,
+        /// Like --this-region, and also stop enforcing the stand-in partners' blocks of the identity here
         #[arg(long)]
         lift_partners: bool,
     },
     /// List the identities that this region blocks
     List,
+}
+
+/// The regions that a command applies to. By default those are all.
+#[derive(Debug, Args)]
+pub(crate) struct Regions {
+    /// Apply only to this region, and to the calls that a stand-in serves for it
+    #[arg(long, conflicts_with = "all_regions")]
+    this_region: bool,
+    /// Fail unless every region confirms the change now
+    #[arg(long)]
+    all_regions: bool,
 }
 
 const COLUMNS: &[Column] = &[
@@ -63,22 +73,21 @@ const COLUMNS: &[Column] = &[
 impl BlocksCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::Add {
-                who,
-                reason,
-                all_regions: true,
-            } => all_regions::add(session, who, reason).await,
+            Self::Add { who, reason, regions } if !regions.this_region => {
+                all_regions::add(session, who, reason, regions.all_regions).await
+            }
             Self::Remove {
                 who,
-                all_regions: true,
-                ..
-            } => all_regions::remove(session, who).await,
+                regions,
+                lift_partners,
+            } if regions.all_regions || !(regions.this_region || *lift_partners) => {
+                all_regions::remove(session, who, regions.all_regions).await
+            }
             Self::Add { who, reason, .. } => {
                 let response = add(&session.admin(TIMEOUT)?, who, reason, false).await?;
                 if !response.partners.is_empty() {
                     output::print_stderr(&format!(
-                        "note: {} will still accept this identity, also when callers return there after an outage. \
-                         To prevent that, repeat the command with --all-regions.",
+                        "note: {} will still accept this identity, also when callers return there after an outage.",
                         response.partners.join(", ")
                     ));
                 }
@@ -96,8 +105,11 @@ impl BlocksCommand {
             Self::Remove {
                 who, lift_partners, ..
             } => {
-                remove(&session.admin(TIMEOUT)?, who, *lift_partners).await?;
-                output::done(session.format(), &format!("{who} is no longer blocked"))
+                remove(&session.admin(TIMEOUT)?, who, *lift_partners, false).await?;
+                output::done(
+                    session.format(),
+                    &format!("{who} is no longer blocked in this region"),
+                )
             }
             Self::List => {
                 let connection = session.admin(TIMEOUT)?;
@@ -134,11 +146,16 @@ pub(crate) async fn add(
 }
 
 /// Removes an identity from the region's deny list.
-pub(crate) async fn remove(region: &Connection, who: &str, lift_partners: bool) -> Result<(), Failure> {
+pub(crate) async fn remove(
+    region: &Connection,
+    who: &str,
+    lift_partners: bool,
+    all_regions: bool,
+) -> Result<UnblockIdentityResponse, Failure> {
     let request = UnblockIdentityRequest {
         who: who.to_owned(),
-        lift_partners,
+        lift_partners: lift_partners || all_regions,
+        all_regions,
     };
-    region.call(request).await?;
-    Ok(())
+    region.call(request).await
 }

@@ -23,14 +23,31 @@ const REGION_BYTES_MAX: usize = 64;
 #[serde(deny_unknown_fields, rename_all_fields = "PascalCase")]
 pub(super) enum Change {
     FailOver(Failover),
-    FailBack { region: Name },
-    SettleSplitBrain { keep: Name },
+    FailBack {
+        region: Name,
+    },
+    SettleSplitBrain {
+        keep: Name,
+    },
     AdoptRolledBackChanges(Keys),
     DiscardRolledBackChanges(Keys),
-    SetAccountStatus { account_id: Name, enabled: bool },
-    SetAccessKeyStatus { access_key_id: Name, enabled: bool },
-    Block { who: Name, reason: Reason },
-    Unblock { who: Name },
+    SetAccountStatus {
+        account_id: Name,
+        enabled: bool,
+    },
+    SetAccessKeyStatus {
+        access_key_id: Name,
+        enabled: bool,
+    },
+    Block {
+        who: Name,
+        reason: Reason,
+        #[serde(default)]
+        this_region: bool,
+    },
+    Unblock {
+        who: Name,
+    },
 }
 
 /// The keys whose rolled-back changes are meant.
@@ -145,16 +162,20 @@ impl Change {
                 vec![("access key", access_key_id.to_string())],
                 status_effect("that is signed with this access key", *enabled),
             ),
-            Self::Block { who, reason } => (
+            Self::Block { who, reason, this_region } => (
                 "Block an identity",
                 vec![("identity", who.to_string()), ("reason", reason.quoted())],
-                "This region will reject every request of this identity. Other regions do so only when they stand in for it."
-                    .to_owned(),
+                if *this_region {
+                    "This region will reject every request of this identity. Other regions do so only when they stand in for it."
+                } else {
+                    "This region and its stand-in partners will reject every request of this identity."
+                }
+                .to_owned(),
             ),
             Self::Unblock { who } => (
                 "Remove a block",
                 vec![("identity", who.to_string())],
-                "The status and the policies of this identity will apply again in this region.".to_owned(),
+                "The status and the policies of this identity will apply again in this region and its stand-in partners.".to_owned(),
             ),
         };
         Description {
@@ -185,11 +206,21 @@ impl Change {
                 access_key_id,
                 enabled,
             } => message::of(&access_keys::set_status(session, &access_key_id.to_string(), *enabled).await?),
-            Self::Block { who, reason } => message::of(
-                &blocks::add(&session.admin(TIMEOUT)?, &who.to_string(), &reason.text(), false).await?,
+            Self::Block {
+                who,
+                reason,
+                this_region,
+            } => message::of(
+                &blocks::add(
+                    &session.admin(TIMEOUT)?,
+                    &who.to_string(),
+                    &reason.text(),
+                    !this_region,
+                )
+                .await?,
             ),
             Self::Unblock { who } => {
-                blocks::remove(&session.admin(TIMEOUT)?, &who.to_string(), false).await?;
+                blocks::remove(&session.admin(TIMEOUT)?, &who.to_string(), true, true).await?;
                 json!({})
             }
         })

@@ -23,6 +23,8 @@ const ADVICE = {
     "The session was started with a policy that does not include this action. Start a session without that limit.",
   "refused: blocked in this region":
     "An operator has blocked the caller in this region. See kmsctl blocks list.",
+  "refused: the addressed region's copy of the key does not allow this":
+    "This region stood in for another, whose key policy, grants or IAM conditions do not allow the call. Change them there, or with PutKeyPolicy after a failover.",
   "refused: a user's session does not manage users":
     "Credentials from GetSessionToken cannot call IAM. Use the access key itself, or a role.",
 };

@@ -4,12 +4,17 @@
 use crate::commands::Outcome;
 use crate::limits::{BLOCKS_MAX, REASON_CHARS_MAX};
 use crate::model::identity::{Block, IdentityId};
+use crate::model::parcels::ChangeKind;
 use crate::model::peer_blocks::PeerBlock;
 use crate::model::rows::{Row, RowKey};
+use crate::multi_region::partner_queue::queue_with;
 use crate::rules::region::current_region;
-use crate::vocabulary::IamKind;
+use crate::vocabulary::{IamKind, Timestamp};
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
+
+/// The most removed blocks of one identity that a partner is told of. It keeps any older one.
+const LIFTED_BLOCKS_MAX: usize = 16;
 
 /// Blocks an identity that exists in this region. Blocking it again replaces the entry.
 pub(crate) fn block(state: &State, block: &Block) -> Outcome {
@@ -66,4 +71,25 @@ pub(crate) fn lift(state: &State, of: &IdentityId) -> Outcome {
         })));
     }
     Ok((Reply::Done, changes))
+}
+
+/// Like [`lift`], and has the stand-in partners remove those of their blocks that this region knows of.
+pub(crate) fn lift_everywhere(state: &State, of: &IdentityId) -> Outcome {
+    let copies = state.peer_blocks.values().map(|copy| &copy.block);
+    let known = copies
+        .filter(|block| block.of == *of)
+        .chain(state.block(of).map(AsRef::as_ref));
+    let lifted: Vec<Timestamp> = known.map(|block| block.since).collect();
+
+    let (reply, mut changes) = lift(state, of)?;
+    for row in state.partnerships().filter(|_| !lifted.is_empty()) {
+        let subject = (&row.partner, ChangeKind::Regional, (*of).into());
+        queue_with(state, &mut changes, subject, |change| {
+            change.lifted.extend(&lifted);
+            change.lifted.sort_unstable_by(|a, b| b.cmp(a));
+            change.lifted.dedup();
+            change.lifted.truncate(LIFTED_BLOCKS_MAX);
+        });
+    }
+    Ok((reply, changes))
 }

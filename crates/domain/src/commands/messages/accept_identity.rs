@@ -4,9 +4,10 @@
 use crate::commands::Outcome;
 use crate::messages::identities::check_identity_record;
 use crate::model::key::WrappedMaterial;
-use crate::model::multi_region::{IdentityRecord, IdentityShipment};
+use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipment};
 use crate::model::rows::Region;
 use crate::multi_region::identities::follow::adopt_identity;
+use crate::multi_region::identities::interim::interim_row;
 use crate::recovery::homes::accept_identity_report;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
@@ -23,6 +24,12 @@ pub(crate) fn handle(state: &State, shipment: &IdentityShipment<WrappedMaterial>
             None => adopt_identity(state, &mut changes, shipment),
         },
     };
+
+    if matches!(outcome, IdentityOutcome::Refused { .. })
+        && let Some(row) = interim_row(state, shipment)
+    {
+        changes.put(row);
+    }
     Ok((Reply::IdentityAccepted(outcome), changes))
 }
 

@@ -12,6 +12,7 @@ use crate::multi_region::keys::examine::{RecordAction, examine};
 use crate::multi_region::keys::follow::{create_replica, follow_record, tombstone_uncreated_replica};
 use crate::multi_region::keys::handover::respond_to_handover;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
+use crate::multi_region::keys::interim::take_interim_copy;
 use crate::multi_region::keys::materials::ShippedMaterials;
 use crate::multi_region::keys::protection::convert_as_restored;
 use crate::multi_region::keys::reports::{ImportReport, accept_deletion_report, accept_import_report};
@@ -137,6 +138,7 @@ fn accept_record(
             replace_key(changes, key, Key::reprieve);
             refused("this copy was restored, and sends its claim first")
         }
+        Ok(RecordAction::TakeSettings(held, key)) => take_interim_copy(state, changes, held, *key),
         Ok(RecordAction::Create) => create_replica(state, &view, shipped, changes),
         Ok(RecordAction::Follow(key)) => follow_record(state, &view, shipped, key, changes),
         Ok(RecordAction::Handover(key, epoch)) => {

@@ -5,6 +5,7 @@ use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
 use crate::model::rows::RowKey;
+use crate::multi_region::partner_queue::end_partnership;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
@@ -25,6 +26,13 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     for copy in state.peer_aliases(peer) {
         changes.remove(RowKey::PeerAlias(peer.clone(), copy.account, copy.alias.clone()));
     }
+    for row in state.peer_keys.values().filter(|row| row.region == *peer) {
+        changes.remove(RowKey::PeerKey(peer.clone(), row.key));
+    }
+    for row in state.peer_grants.values().filter(|row| row.region == *peer) {
+        changes.remove(RowKey::PeerGrant(peer.clone(), row.key, row.id));
+    }
+    end_partnership(state, &mut changes, peer);
 
     let leaves_keys = state.is_lost(peer) || state.protected_key_regions().any(|(owner, _)| owner == peer);
     let keeps_blocks = leaves_keys && state.has_level(KEPT_REVOCATIONS_LEVEL);

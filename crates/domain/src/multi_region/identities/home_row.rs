@@ -65,9 +65,7 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
     };
 
     let is_lost = state.has_lost_home(held.home(), held.revision());
-    let is_successor = state.was_successor(offered.home(), offered.revision(), held.home(), held.revision())
-        || (is_lost && state.successor_of(&**held) == Some(offered.home()));
-    if !is_successor {
+    if !is_from_successor(state, offered, held) {
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
         // This region's pending report may revoke a permission, so the new home must merge it first.
@@ -84,6 +82,13 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
         return Err(refused(T::IMMUTABLE_MESSAGE));
     }
     Ok(())
+}
+
+/// Whether the home of `offered` has inherited the identity from the home of `held`.
+pub(super) fn is_from_successor<T: ReplicatedIdentity>(state: &State, offered: &T, held: &T) -> bool {
+    let is_lost = state.has_lost_home(held.home(), held.revision());
+    state.was_successor(offered.home(), offered.revision(), held.home(), held.revision())
+        || (is_lost && state.successor_of(held) == Some(offered.home()))
 }
 
 /// Whether `created` replaces `held`, an older identity with the same id that was forgotten when all regions

@@ -5,8 +5,9 @@
 //! a known id.
 
 use super::incoming::{RecordView, refused, refused_as_unlinked};
+use super::interim::interim_copy;
 use super::protection::{believes_without_proof, may_have_copies};
-use super::record_rules::{RecordRule, classify_record};
+use super::record_rules::{RecordRule, classify_record, is_from_successor};
 use crate::State;
 use crate::model::key::Key;
 use crate::model::multi_region::AcceptOutcome;
@@ -24,6 +25,8 @@ pub(crate) enum RecordAction<'a> {
     Convert(&'a Arc<Key>),
     /// The protected key was reported as deleted, but another copy is in use. This one sends its claim again.
     Reprieve(&'a Arc<Key>),
+    /// The first copy gets the settings in the second, and the record is refused for now.
+    TakeSettings(&'a Arc<Key>, Box<Key>),
     /// The replica is created.
     Create,
     /// The replica was never created, and gets a tombstone.
@@ -71,6 +74,13 @@ pub(crate) fn examine<'a>(
                 && key.was_destroyed() =>
         {
             return Ok(RecordAction::Reprieve(key));
+        }
+        RecordRule::OtherIncarnation | RecordRule::PrimaryLacksMaterials
+            if let Some(key) = state.key(&view.key)
+                && is_from_successor(state, view, key)
+                && let Some(changed) = interim_copy(state, key, view.record) =>
+        {
+            return Ok(RecordAction::TakeSettings(key, Box::new(changed)));
         }
         RecordRule::NotMultiRegion
             if let Some(key) = state.key(&view.key)

@@ -165,7 +165,7 @@ pub(super) fn accept_reported_terms(
 }
 
 /// Keeps each author's newest term for each material. The order of merges does not matter.
-fn merge_terms(state: &State, key: &mut Key, others: &[ImportTerm]) {
+pub(super) fn merge_terms(state: &State, key: &mut Key, others: &[ImportTerm]) {
     let name = key.name;
     let subject = |term: &ImportTerm| (term.material_id, term.author.0);
     let terms = &mut import_of(key).terms;
@@ -198,7 +198,7 @@ fn allowed_until(key: &Key, material_id: MaterialId) -> Option<Timestamp> {
 }
 
 /// Erases the bytes of deleted materials, and sets the expiry of the others. A pulse erases those that have expired.
-fn apply_terms(state: &State, changes: &mut Changes, key: &mut Key) {
+pub(super) fn apply_terms(state: &State, changes: &mut Changes, key: &mut Key) {
     for material in materials_after(state, changes, key) {
         let Some(until) = allowed_until(key, material.material_id) else {
             continue;

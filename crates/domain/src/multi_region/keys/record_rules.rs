@@ -212,6 +212,19 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     }
 }
 
+/// Whether a stand-in partner has taken over the key from this copy's lost primary.
+pub(super) fn is_from_successor(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
+    let Some(copy) = key.multi_region.as_deref() else {
+        return false;
+    };
+    let is_partner = state.exchanges_parcels() && state.partnership(view.from).is_some();
+    is_partner
+        && state.copy_status(copy) == CopyStatus::PrimaryLost
+        && view.record.owner() == key.owner()
+        && classify_generation(state, view, None).is_none()
+        && classify_owner(state, view, copy).is_none()
+}
+
 /// Selects the rule for a record of a key that has no copy in this region.
 ///
 /// Such a key has no known owner here, so any paired region is allowed to offer a replica. That also holds

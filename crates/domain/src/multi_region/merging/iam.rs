@@ -53,7 +53,8 @@ pub(crate) fn merge_reported_resource(
     Ok(())
 }
 
-fn merged_resource(
+/// Returns the home's `row` with the edits of the copy that `region` has.
+pub(crate) fn merged_resource(
     state: &State,
     row: &IamResource,
     reported: &IamResource,

@@ -6,7 +6,7 @@
 use super::{Merge, was_present_at};
 use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::limits::ALIASES_PER_KEY_MAX;
-use crate::model::history::Version;
+use crate::model::history::{History, Version};
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{Linked, SharedRecord};
 use crate::model::recovery::Takeover;
@@ -19,6 +19,7 @@ use crate::state::Direction;
 use crate::vocabulary::{AliasName, RegionName};
 use crate::{Changes, KmsError, Reply, State};
 use std::borrow::Cow;
+use std::sync::Arc;
 
 /// Returns the record that this region's copy, `held`, must follow in place of `record`.
 pub(crate) fn with_own_edits<'a>(
@@ -34,6 +35,35 @@ pub(crate) fn with_own_edits<'a>(
         return Cow::Borrowed(record);
     }
 
+    let key = with_settings_of(state, held, record, history, &region.name);
+    let mut record = record.clone();
+    record.history = key.history().cloned();
+    if let Some((shipped, object)) = record.kmip.as_deref_mut().zip(key.kmip_object()) {
+        shipped.clone_from(object);
+    }
+    if let Some((linked, link)) = record.linked.as_deref_mut().zip(key.link()) {
+        linked.aliases.clone_from(&link.aliases);
+        linked.policy = key.policy.to_string();
+        linked.tags.clone_from(&key.tags);
+    }
+    Cow::Owned(record)
+}
+
+/// Returns `held` with the settings of a successor's record that it has not followed. `None` if it has all its edits.
+pub(crate) fn with_newer_settings(state: &State, held: &Key, record: &SharedRecord) -> Option<Key> {
+    let (history, region) = record.history.as_ref().zip(state.region())?;
+    let is_new = held.shares_settings() && held.history().is_none_or(|own| history.is_ahead_of(own));
+    is_new.then(|| with_settings_of(state, held, record, history, &region.name))
+}
+
+/// Returns `held` with the record's settings, merged with any edits of its own that the record lacks.
+fn with_settings_of(
+    state: &State,
+    held: &Key,
+    record: &SharedRecord,
+    history: &Arc<History>,
+    region: &RegionName,
+) -> Key {
     let mut key = held.clone();
     key.set_history(Some(history.clone()));
     if let Some((copy, object)) = key.kmip.as_mut().zip(record.kmip.as_deref()) {
@@ -51,22 +81,11 @@ pub(crate) fn with_own_edits<'a>(
     let own = held.version();
     let may_have_edits = held.shares_settings() && (held.history().is_some() || !held.is_replica());
     if may_have_edits && own.history.is_ahead_of(history) {
-        let was_primary = record.lost_home.as_ref() == Some(&region.name);
-        let was_present = was_primary && was_present_at_takeover(state, &region.name, &record.takeovers);
-        merge_into(state, &mut key, &own, &region.name, was_present);
+        let was_primary = record.lost_home.as_ref() == Some(region);
+        let was_present = was_primary && was_present_at_takeover(state, region, &record.takeovers);
+        merge_into(state, &mut key, &own, region, was_present);
     }
-
-    let mut record = record.clone();
-    record.history = key.history().cloned();
-    if let Some((shipped, object)) = record.kmip.as_deref_mut().zip(key.kmip_object()) {
-        shipped.clone_from(object);
-    }
-    if let Some((linked, link)) = record.linked.as_deref_mut().zip(key.link()) {
-        linked.aliases.clone_from(&link.aliases);
-        linked.policy = key.policy.to_string();
-        linked.tags.clone_from(&key.tags);
-    }
-    Cow::Owned(record)
+    key
 }
 
 /// Merges the settings that a replica in `region` has returned to its primary, `held`, and queues the result.

@@ -99,6 +99,8 @@ impl Comparison<'_> {
             | Row::Loss(_)
             | Row::PeerBlock(_)
             | Row::PeerAlias(_)
+            | Row::PeerKey(_)
+            | Row::PeerGrant(_)
             | Row::Endpoints(_)
             | Row::KmipRegion(_)
             | Row::ProviderKeys(_) => {}
@@ -120,6 +122,9 @@ impl Comparison<'_> {
             | Row::WaitingMaterial(_)
             | Row::Adoption(_)
             | Row::PausedGrants(_)
+            | Row::Partnership(_)
+            | Row::QueuedChange(_)
+            | Row::HeldParcel(_)
             | Row::ReadThrough(_)
             | Row::LostRevocation(_) => {}
         }

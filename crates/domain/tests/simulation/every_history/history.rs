@@ -17,10 +17,12 @@ use std::rc::Rc;
 /// The number of rounds within which the connected sites must become idle, and lift their fences.
 const ROUNDS_MAX: usize = 40;
 
-/// The two installations. Both have three regions.
+/// The installations. Each has three regions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
     TwoSitesAndWitness,
+    /// The same, where the sites are stand-in partners, and so leave their revocations with a majority.
+    PartnersAndWitness,
     ThreeSites,
 }
 
@@ -64,15 +66,23 @@ pub(super) struct History {
     /// The site that was restored. It is cut off until its readmission.
     restored: Option<usize>,
     dismissed: Option<usize>,
+    are_partners: bool,
+    /// Whether a partner that reached a majority has acknowledged a revocation, and nothing since could have ended it.
+    is_revoked_everywhere: bool,
 }
 
 impl History {
     /// Site 0 has created the subject, and has then protected its account.
     pub(super) fn first(layout: Layout, kind: Kind, level: u32) -> Self {
-        let witness = (layout == Layout::TwoSitesAndWitness).then_some(2);
+        let witness = (layout != Layout::ThreeSites).then_some(2);
         let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, Levels::fixed(level), witness);
         world.invariants = Invariants::none();
         world.form_council();
+
+        let are_partners = layout == Layout::PartnersAndWitness;
+        if are_partners {
+            world.make_partners();
+        }
 
         let sites = world.sites().len();
         let mut history = Self {
@@ -83,6 +93,8 @@ impl History {
             backups: vec![Vec::new(); sites],
             restored: None,
             dismissed: None,
+            are_partners,
+            is_revoked_everywhere: false,
         };
         for access in [history.subject.access(), Access::Existence] {
             history.oracle.tell(0, Told::Given(access));
@@ -130,6 +142,8 @@ impl History {
 
     /// Ends all faults, fails back and lets any deletion complete. Asks the oracle after each of these steps.
     pub(super) fn judge(&self) -> Result<(), Violation> {
+        self.check_before_healing()?;
+
         let mut healed = self.fork();
         if healed.restored.is_some() {
             healed.readmit();
@@ -154,6 +168,26 @@ impl History {
             return Err(Violation::IsStuck("a deletion never completes"));
         }
         Ok(())
+    }
+
+    /// Checks that a revocation which reached a majority already holds at each site that reaches one.
+    fn check_before_healing(&self) -> Result<(), Violation> {
+        let access = self.subject.access();
+        let reports = self.reports(self.members().filter(|site| self.reaches_majority(*site)));
+        let mut given = reports
+            .iter()
+            .flat_map(|(_, report)| report.given.iter().flatten());
+
+        if self.is_revoked_everywhere && given.any(|given| *given == access) {
+            return Err(Violation::RevocationIsUndone(access));
+        }
+        Ok(())
+    }
+
+    fn reaches_majority(&self, site: usize) -> bool {
+        let regions = &self.world.regions;
+        let serves = !regions[site].cut_off && !regions[site].region().fenced;
+        serves && regions.iter().filter(|region| !region.cut_off).count() >= 2
     }
 
     /// Whether a site lists such a call for review.
@@ -218,12 +252,14 @@ impl History {
                 let account = self.world.principal.account();
                 self.dismissed != Some(0) && self.state(0).is_protected(account) != is_on
             }
-            Event::Restore(..) => is_complete,
+            Event::Restore(..) => is_complete && self.subject.outlasts_its_site(),
             Event::Readmit => self.restored.is_some(),
             Event::Dismiss(site) => {
                 is_complete && isolated.is_none_or(|other| other == site && self.voters_on_loss(site) > 0)
             }
-            Event::Recreate(site) => is_complete || self.dismissed == Some(site),
+            Event::Recreate(site) => {
+                (is_complete || self.dismissed == Some(site)) && self.subject.outlasts_its_site()
+            }
             Event::Wait => self
                 .members()
                 .any(|site| self.subject.awaits_deletion(self.state(site))),
@@ -240,6 +276,9 @@ impl History {
 
     /// Returns whether the event took place.
     fn apply(&mut self, event: Event) -> bool {
+        // A parcel is encrypted for one incarnation of a site. The oracle judges what outlasts that.
+        self.is_revoked_everywhere &= !matches!(event, Event::Restore(..) | Event::Recreate(_));
+
         match event {
             Event::Call(call, site) => return self.call(call, site),
             Event::Isolate(site) => self.isolate(Some(site)),
@@ -271,8 +310,15 @@ impl History {
         if !self.subject.call(&mut self.world, site, call) {
             return false;
         }
+
+        let access = self.subject.access();
         for told in self.subject.told_by(call) {
             self.oracle.tell(site, told);
+            if told == Told::Given(access) {
+                self.is_revoked_everywhere = false;
+            } else if told == Told::Revoked(access) && self.are_partners {
+                self.is_revoked_everywhere |= self.reaches_majority(site);
+            }
         }
         true
     }
@@ -362,6 +408,13 @@ impl History {
             self.oracle.return_from_loss(site);
         }
         self.run_until_idle();
+
+        let partners = self
+            .members()
+            .filter(|site| self.are_partners && self.reaches_majority(*site));
+        for site in Vec::from_iter(partners) {
+            self.oracle.reach_majority(site);
+        }
 
         let is_connected = |site: &usize| !self.world.regions[*site].cut_off;
         let reports = self.reports(self.members().filter(is_connected));

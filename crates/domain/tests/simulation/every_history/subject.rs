@@ -2,7 +2,7 @@
 
 use crate::simulation::harness::invariants::promises_hold::listed_calls;
 use crate::simulation::harness::model_crypto::wrap;
-use crate::simulation::harness::world::World;
+use crate::simulation::harness::world::{NAMES, World};
 use crate::simulation::recovery::revocations::permissions::{
     change_object, create, create_object, inline, key_policy, may_use, policy, user_may,
 };
@@ -11,10 +11,11 @@ use kms_domain::model::command::{
     RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, UpdateKeyDescription,
 };
 use kms_domain::model::iam::IamResource;
-use kms_domain::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
+use kms_domain::model::identity::{AccessKeyStatus, AccountStatus, Block, IdentityId};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::kmip::KmipObject;
 use kms_domain::model::multi_region::RecordId;
+use kms_domain::model::peer_keys::{ChangePeerKey, KeyChange};
 use kms_domain::vocabulary::{AccessKeyId, AccountId, GrantId, IamId, IamKind, KmipState, MaterialId};
 use kms_domain::{Command, KeyState, Operation, Proposal, State};
 use kms_oracle::{Access, Report, Told};
@@ -51,6 +52,10 @@ pub(super) enum Kind {
     KeyPolicy,
     UserPolicy,
     MultiRegionKey,
+    /// Site 0's own copy of a multi-Region key, as its callers see it at either partner.
+    RegionalCopy,
+    /// The block of an access key in all regions.
+    Block,
     KmipObject,
 }
 
@@ -68,9 +73,13 @@ impl Kind {
             Self::Grant => &[Call::Revoke],
             Self::AdjacentGrant => &[Call::Revoke, Call::RevokeNeighbour],
             Self::KmipObject => &[Call::Revoke, Call::ScheduleDeletion, Call::CancelDeletion],
-            Self::ImportedMaterial | Self::AccessKey | Self::Account | Self::KeyPolicy | Self::UserPolicy => {
-                &[Call::Revoke, Call::Give]
-            }
+            Self::ImportedMaterial
+            | Self::AccessKey
+            | Self::Account
+            | Self::KeyPolicy
+            | Self::UserPolicy
+            | Self::RegionalCopy
+            | Self::Block => &[Call::Revoke, Call::Give],
         }
     }
 }
@@ -87,6 +96,8 @@ pub(super) enum Subject {
     UserPolicy(IamId),
     /// It has a replica at each site. Its state is regional, so only its material is promised to survive.
     MultiRegionKey(KeyName),
+    RegionalCopy(KeyName),
+    Block(AccessKeyId),
     KmipObject(KeyName),
 }
 
@@ -119,6 +130,8 @@ impl Subject {
                 Self::UserPolicy(create(world, IamKind::User, "app", &settings))
             }
             Kind::MultiRegionKey => Self::MultiRegionKey(create_replicated_key(world)),
+            Kind::RegionalCopy => Self::RegionalCopy(create_replicated_key(world)),
+            Kind::Block => Self::Block(create_access_key(world)),
             Kind::KmipObject => {
                 create_account(world);
                 Self::KmipObject(create_object(world))
@@ -141,6 +154,11 @@ impl Subject {
             Self::MultiRegionKey(key) | Self::KmipObject(key) => Some(key),
             _ => self.protected_key(),
         }
+    }
+
+    /// Whether another site can give the subject back to one that is restored or recreated.
+    pub(super) const fn outlasts_its_site(self) -> bool {
+        !matches!(self, Self::RegionalCopy(_) | Self::Block(_))
     }
 
     /// The access that [`Call::Revoke`] takes away.
@@ -247,6 +265,25 @@ impl Subject {
                 row.close_disputes(&inline("own"));
                 Command::PutIamResource(Box::new(row))
             }
+            (Self::RegionalCopy(key), Call::Give) if site == 0 => Command::EnableKey(key),
+            (Self::RegionalCopy(key), _) if site == 0 => Command::DisableKey(key),
+            (Self::RegionalCopy(key), _) => Command::ChangePeerKey(Box::new(ChangePeerKey {
+                region: world.regions[0].name.clone(),
+                key,
+                change: KeyChange {
+                    enabled: Some(enabled),
+                    ..KeyChange::default()
+                },
+                from: None,
+            })),
+            (Self::Block(id), Call::Give) => Command::UnblockEverywhere(IdentityId::AccessKey(id)),
+            (Self::Block(id), _) => Command::BlockIdentity(Box::new(Block {
+                of: IdentityId::AccessKey(id),
+                reason: String::new(),
+                operator: String::new(),
+                since: world.regions[site].clock(world.now_ms),
+                all_regions: true,
+            })),
             (Self::KmipObject(key), Call::CancelDeletion) => Command::RecoverKmipObject(key),
             (Self::KmipObject(key), _) => {
                 return Vec::from_iter(end_object(&world.regions[site].state, key, call));
@@ -307,6 +344,14 @@ impl Subject {
             Self::Key(key) | Self::ImportedMaterial(key) | Self::MultiRegionKey(key) => {
                 state.key(&key)?.state() == KeyState::Enabled
             }
+            Self::RegionalCopy(key) => {
+                let own = state.key(&key)?;
+                let primary = NAMES[0].parse().unwrap();
+                state
+                    .peer_key(&primary, &key)
+                    .map_or(own.enabled, |record| record.enabled)
+            }
+            Self::Block(id) => state.block(&IdentityId::AccessKey(id)).is_none(),
             Self::Grant(key, id) => state.key(&key).map(|_| state.grant(&key, &id).is_some())?,
             Self::AccessKey(id) => state.access_key(&id)?.status == AccessKeyStatus::Active,
             Self::Account(id) => state.account(id)?.status == AccountStatus::Active,
@@ -347,6 +392,7 @@ impl Subject {
                 Command::PutIamResource(Box::new(row))
             }
             Self::KmipObject(_) | Self::UserPolicy(_) => return false,
+            Self::RegionalCopy(_) | Self::Block(_) => return true,
             Self::Key(key) | Self::ImportedMaterial(key) | Self::Grant(key, _) | Self::KeyPolicy(key) => {
                 let description = "changed".to_owned();
                 Command::UpdateKeyDescription(UpdateKeyDescription { key, description })

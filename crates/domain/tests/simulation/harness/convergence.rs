@@ -67,6 +67,7 @@ impl World {
             self.settle_losses(here);
             idle &= !self.maintain_protection(here);
             self.commit_all(here);
+            self.exchange_parcels(here);
             for there in serving.iter().copied().filter(|there| *there != here) {
                 idle &= self.drive_all(here, there) == 0;
             }

@@ -128,6 +128,9 @@ impl World {
             .iter()
             .any(|other| !other.cut_off && newest(&other.state) > held);
         if first || next.number == 1 || (is_available && !self.regions[here].cut_off) {
+            if !next.motion.lost.contains(&self.regions[here].name) {
+                self.collect_parcels(here);
+            }
             self.propose_now(here, Command::AdoptResolution(Box::new(next)))
                 .unwrap();
         }

@@ -6,6 +6,7 @@ use super::invariants::Invariants;
 use super::levels::Levels;
 use super::model_crypto::{Ciphertext, ModelCrypto, sign};
 use super::network::{Message, Network, NetworkQuality};
+use super::parcels::Content;
 use super::prng::Prng;
 use super::region::{Queued, SimRegion};
 use crate::replay::save_candidate;
@@ -25,7 +26,7 @@ use std::rc::Rc;
 /// The true time at which a simulation starts, in milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
 /// The region names. A simulation of `n` regions uses the first `n`.
-const NAMES: [&str; 5] = [
+pub(crate) const NAMES: [&str; 5] = [
     "us-east-1",
     "eu-west-1",
     "ap-southeast-1",
@@ -48,6 +49,8 @@ pub(crate) struct World {
     /// Whether regions declare each other lost without a majority (break-glass), instead of by a vote.
     pub(crate) allows_split_brain: bool,
     pub(crate) levels: Levels,
+    /// The content of every parcel so far. `None` unless the sites are stand-in partners.
+    pub(super) parcels: Option<Vec<Rc<Content>>>,
     /// The number of log entries that have done more than advance a clock or postpone a shipment.
     pub(crate) changes: u64,
     /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
@@ -129,6 +132,7 @@ impl World {
             resolutions: Vec::new(),
             allows_split_brain: false,
             levels: Levels::newest(),
+            parcels: None,
             changes: 0,
             is_fork: false,
             trace: VecDeque::new(),
@@ -197,6 +201,7 @@ impl World {
             resolutions: self.resolutions.clone(),
             allows_split_brain: self.allows_split_brain,
             levels: self.levels,
+            parcels: self.parcels.clone(),
             changes: self.changes,
             is_fork: true,
             trace: VecDeque::new(),

@@ -45,7 +45,10 @@ fn read_serving(node: &MetricSources, state: &State) {
     gauge!("kms_region_witness").set(flag(state.region().is_some_and(|region| region.is_witness)));
     gauge!("kms_uptime_seconds").set(node.started_at.elapsed().as_secs_f64());
 
-    let unchecked = node.replication.unchecked_partners(&node.raft.view().state);
+    let mut unchecked = node.replication.unchecked_partners(&node.raft.view().state);
+    unchecked.extend(node.replication.undelivered_partners(&node.raft.view().state));
+    unchecked.sort();
+    unchecked.dedup();
     gauge!("kms_partners_unchecked").set(number(unchecked.len() as u64));
     let partners = node.replication.stand_in_partners(&node.raft.view().state);
     let is_incomplete =

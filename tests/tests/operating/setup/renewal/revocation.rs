@@ -104,6 +104,29 @@ async fn revocation_reaches_open_connections_and_returning_nodes() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_site_learns_of_a_revocation_from_the_witness() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1, 1, 1]).await?;
+    site.write_topology(
+        YEAR_S,
+        "regions.us-east-1.witness = true\nstand_in.regions = ['ap-south-1', 'eu-west-1']",
+    )?;
+    site.run(&format!("rm -r prod machines\n{SETUP}\ncp -Rp prod machines"))
+        .await?;
+    site.start_nodes()?;
+    site.run(APPLY).await?;
+
+    site.stop("eu-west-1/node-1").await?;
+    site.run(&format!("{REVOKE} bob --yes")).await?;
+    site.node(FIRST_NODE).signal(Signal::SIGSTOP)?;
+    site.start_nodes()?;
+    site.rejects_bob(1, 1, false).await?;
+
+    site.node(FIRST_NODE).signal(Signal::SIGCONT)?;
+    site.scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_warns_until_a_list_is_saved() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1]).await?;
     site.start_nodes()?;

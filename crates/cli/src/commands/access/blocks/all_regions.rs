@@ -1,39 +1,61 @@
-//! `kmsctl blocks add` and `remove` with `--all-regions`.
+//! `kmsctl blocks add` and `remove` in every region.
 
-use kms_proto::admin::v1::{PeerHealth, RegionStatusResponse};
-use serde_json::json;
+use kms_proto::admin::v1::{PeerHealth, RegionStatusResponse, UnblockIdentityResponse};
+use serde_json::{Value, json};
 use tokio::task::LocalSet;
 
 use crate::commands::region::status::query_node;
 use crate::commands::status::collect::in_parallel;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output;
 use crate::session::{Session, TIMEOUT};
+use crate::{json as message, output};
 
 /// The outcome in each region, by name.
 type Outcomes<T> = Vec<(String, Result<T, Failure>)>;
 
-pub(super) async fn add(session: &Session, who: &str, reason: &str) -> Result<(), Failure> {
+/// With `is_strict`, a region that will get the change later counts as a failure.
+pub(super) async fn add(session: &Session, who: &str, reason: &str, is_strict: bool) -> Result<(), Failure> {
     let identity = who.to_owned();
     let reason = reason.to_owned();
     let outcomes = in_all_regions(session, async move |region| {
         super::add(&region, &identity, &reason, true).await
     })
     .await?;
-    let shared_with: Vec<String> = outcomes
-        .iter()
-        .filter_map(|(_, outcome)| outcome.as_ref().ok().filter(|response| response.is_shared))
-        .flat_map(|response| response.partners.clone())
-        .collect();
-    report(session, outcomes, &format!("{who} is blocked"), &shared_with)
+
+    let responses = || outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
+    let change = Change {
+        result: format!("{who} is blocked"),
+        shared_with: responses()
+            .flat_map(|response| response.partners.clone())
+            .collect(),
+        details: responses().next().map_or_else(|| json!({}), message::of),
+        is_strict,
+    };
+    change.report(session, outcomes)
 }
 
-pub(super) async fn remove(session: &Session, who: &str) -> Result<(), Failure> {
+pub(super) async fn remove(session: &Session, who: &str, is_strict: bool) -> Result<(), Failure> {
     let identity = who.to_owned();
-    let remove = async move |region| super::remove(&region, &identity, true).await;
+    let remove = async move |region| super::remove(&region, &identity, true, true).await;
     let outcomes = in_all_regions(session, remove).await?;
-    report(session, outcomes, &format!("{who} is no longer blocked"), &[])
+
+    // The identity may be mistyped. A repeated command with `--all-regions` must succeed, though.
+    let is_absent = |(_, outcome): &(String, Result<UnblockIdentityResponse, _>)| {
+        outcome.as_ref().is_ok_and(|response| response.was_absent)
+    };
+    if !is_strict && outcomes.iter().all(is_absent) {
+        return Err(Failure::Usage(format!("{who} is not blocked in any region")));
+    }
+
+    let responses = outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
+    let change = Change {
+        result: format!("{who} is no longer blocked"),
+        shared_with: responses.flat_map(|response| response.partners.clone()).collect(),
+        details: json!({}),
+        is_strict,
+    };
+    change.report(session, outcomes)
 }
 
 /// Makes a call in the selected region and in all its peers at the same time. A witness has no identity to block.
@@ -96,52 +118,64 @@ fn peers_of(node: &RegionStatusResponse) -> impl Iterator<Item = &PeerHealth> {
     node.health.iter().flat_map(|health| &health.peers)
 }
 
-/// Prints the regions that have confirmed the change, and fails unless all have. Those in `shared_with` receive it from
-/// a stand-in partner later.
-fn report<T>(
-    session: &Session,
-    outcomes: Outcomes<T>,
-    result: &str,
-    shared_with: &[String],
-) -> Result<(), Failure> {
-    let mut confirmed = Vec::new();
-    let mut failed = Vec::new();
-    let mut approvals = Vec::new();
-    for (region, outcome) in outcomes {
-        match outcome {
-            Ok(_) => confirmed.push(region),
-            Err(Failure::ApprovalRequired(requests)) => approvals.extend(requests),
-            Err(failure) => failed.push((region, failure)),
+/// A change that was sent to every region.
+struct Change {
+    result: String,
+    /// The regions that receive it from a stand-in partner, even if they are down now.
+    shared_with: Vec<String>,
+    /// The further members of the JSON output.
+    details: Value,
+    is_strict: bool,
+}
+
+impl Change {
+    /// Prints the regions that have confirmed the change, and fails if another may never get it.
+    fn report<T>(mut self, session: &Session, outcomes: Outcomes<T>) -> Result<(), Failure> {
+        let mut confirmed = Vec::new();
+        let mut failed = Vec::new();
+        let mut approvals = Vec::new();
+        for (region, outcome) in outcomes {
+            match outcome {
+                Ok(_) => confirmed.push(region),
+                Err(Failure::ApprovalRequired(requests)) => approvals.extend(requests),
+                Err(failure) => failed.push((region, failure)),
+            }
         }
-    }
 
-    if !approvals.is_empty() {
-        if !confirmed.is_empty() {
-            output::print_stderr(&format!("note: {result} in {}", confirmed.join(", ")));
+        let summary = format!("{} in {}", self.result, confirmed.join(", "));
+        if !approvals.is_empty() {
+            if !confirmed.is_empty() {
+                output::print_stderr(&format!("note: {summary}"));
+            }
+            return Err(Failure::ApprovalRequired(approvals));
         }
-        return Err(Failure::ApprovalRequired(approvals));
-    }
-    if confirmed.is_empty() && !failed.is_empty() {
-        return Err(failed.swap_remove(0).1);
-    }
+        if confirmed.is_empty() && !failed.is_empty() {
+            return Err(failed.swap_remove(0).1);
+        }
 
-    let unconfirmed: Vec<&String> = failed.iter().map(|(region, _)| region).collect();
-    output::print(
-        session.format(),
-        &json!({ "Confirmed": confirmed, "Unconfirmed": unconfirmed }),
-        || format!("{result} in {}", confirmed.join(", ")),
-    )?;
-    if failed.is_empty() {
-        return Ok(());
-    }
+        self.details["Confirmed"] = json!(confirmed);
+        self.details["Unconfirmed"] = failed.iter().map(|(region, _)| region.as_str()).collect();
+        output::print(session.format(), &self.details, || summary)?;
 
-    let lines = failed.iter().map(|(region, failure)| {
-        let next = if shared_with.contains(region) {
-            "Its stand-in partner sends it the block. Repeat the command later to confirm that."
-        } else {
-            "Repeat the command when it is reachable."
-        };
-        format!("{region} has not confirmed: {failure}\n  {next}")
-    });
-    Err(Failure::Unconfirmed(lines.collect::<Vec<_>>().join("\n")))
+        let lines = failed.iter().map(|(region, failure)| {
+            let next = if self.shared_with.contains(region) {
+                "Its stand-in partner sends it the change."
+            } else {
+                "Repeat the command when it is reachable."
+            };
+            format!("{region} has not confirmed: {failure}\n  {next}")
+        });
+        let lines: Vec<String> = lines.collect();
+
+        if failed
+            .iter()
+            .any(|(region, _)| self.is_strict || !self.shared_with.contains(region))
+        {
+            return Err(Failure::Unconfirmed(lines.join("\n")));
+        }
+        for line in lines {
+            output::print_stderr(&format!("note: {line}"));
+        }
+        Ok(())
+    }
 }

@@ -1,0 +1,42 @@
+//! Enforces the settings that the addressed region has for its own copy of a multi-Region key. A stand-in allows a call
+//! only if that region, as far as the stand-in knows, would have allowed it too.
+
+use crate::evaluator::evaluate_as;
+use crate::{Decision, Reason, Request, Resource, Verdict};
+use kms_domain::vocabulary::KeyArn;
+use kms_domain::{Resolved, State};
+use std::sync::Arc;
+
+/// Denies each key whose policy, tags, aliases and grants in the addressed region do not allow the request.
+pub(crate) fn enforce_addressed_settings(state: &State, request: &Request<'_>, decision: &mut Decision) {
+    let Some(addressed) = &request.context.addressed_region else {
+        return;
+    };
+
+    for (resource, reason) in request.resources.iter().zip(&mut decision.reasons) {
+        let Resource::Key(own) = resource else {
+            continue;
+        };
+        let Some(settings) = state.peer_key(addressed, &own.name()).filter(|_| reason.allows()) else {
+            continue;
+        };
+
+        let there = Resolved {
+            key: Arc::new(settings.imposed_on(&own.key, &own.arn)),
+            arn: KeyArn {
+                region: addressed.clone(),
+                ..own.arn.clone()
+            },
+            alias: own.alias.clone(),
+        };
+        let request = Request {
+            resources: vec![Resource::Key(there)],
+            ..*request
+        };
+
+        if evaluate_as(state, &request, None, Some(&settings)).verdict == Verdict::Deny {
+            *reason = Reason::AddressedRegion;
+            decision.verdict = Verdict::Deny;
+        }
+    }
+}

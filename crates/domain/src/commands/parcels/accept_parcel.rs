@@ -1,0 +1,183 @@
+//! Applies the settings of keys, the grants and the blocks in a partner's parcel.
+
+use super::sending::current_partnership;
+use crate::commands::Outcome;
+use crate::limits::{BLOCKS_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
+use crate::model::identity::{Block, IdentityId};
+use crate::model::key::KeyName;
+use crate::model::multi_region::RecordId;
+use crate::model::parcels::{AcceptParcel, ChangeKind, Partnership};
+use crate::model::peer_blocks::PeerBlock;
+use crate::model::peer_keys::{KeyChange, PeerGrant, PeerKey};
+use crate::model::rows::{Row, RowKey};
+use crate::vocabulary::RegionName;
+use crate::{Changes, KmsError, Reply, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Applies a parcel, unless this region already has all of its changes.
+pub(crate) fn handle(state: &State, parcel: &AcceptParcel) -> Outcome {
+    let from = &parcel.from;
+    let mut partnership = current_partnership(state, from)?;
+    if partnership.incarnation != parcel.incarnation {
+        return Err(KmsError::RegionNotPaired(from.clone()));
+    }
+
+    let mut changes = Changes::none();
+    if parcel.through <= partnership.received {
+        return Ok((Reply::Done, changes));
+    }
+
+    // After a gap, the missing parcel must still be accepted.
+    if parcel.after <= partnership.received {
+        partnership.received = parcel.through;
+        if parcel.is_complete && !partnership.has_received_all {
+            partnership.has_received_all = true;
+            drop_former_grants(state, &partnership, &mut changes);
+        }
+    }
+
+    store_keys(state, &partnership, parcel, &mut changes);
+    store_blocks(state, parcel, &mut changes);
+    changes.put(Row::Partnership(Arc::new(partnership)));
+    Ok((Reply::Done, changes))
+}
+
+/// Removes the grants from before a restore that the partner has not sent again. It may have revoked them since.
+fn drop_former_grants(state: &State, partnership: &Partnership, changes: &mut Changes) {
+    let present = (partnership.incarnation, partnership.own_incarnation);
+    for row in state.peer_grants.values() {
+        if row.region == partnership.partner && (row.incarnation, row.own_incarnation) != present {
+            changes.remove(RowKey::PeerGrant(row.region.clone(), row.key, row.id));
+        }
+    }
+}
+
+fn store_keys(state: &State, partnership: &Partnership, parcel: &AcceptParcel, changes: &mut Changes) {
+    let from = &parcel.from;
+    for grant in &parcel.grants {
+        changes.put(Row::PeerGrant(Arc::new(PeerGrant {
+            region: from.clone(),
+            key: grant.key,
+            id: grant.id,
+            grant: grant.clone(),
+            incarnation: partnership.incarnation,
+            own_incarnation: partnership.own_incarnation,
+        })));
+    }
+    for ended in &parcel.ended_grants {
+        changes.remove(RowKey::PeerGrant(from.clone(), ended.key, ended.id));
+    }
+
+    for settings in &parcel.keys {
+        changes.put(Row::PeerKey(Arc::new(PeerKey {
+            region: from.clone(),
+            change: remaining_change(state, parcel, settings),
+            ..settings.clone()
+        })));
+    }
+    for key in &parcel.deleted_keys {
+        forget_key(state, from, *key, changes);
+    }
+}
+
+/// The part of the callers' change to a record that still applies on top of the partner's new settings.
+fn remaining_change(state: &State, parcel: &AcceptParcel, settings: &PeerKey) -> Option<KeyChange> {
+    let from = &parcel.from;
+    let held = state.peer_keys.get(&(from.clone(), settings.key))?;
+    let change = held.change.as_ref()?;
+
+    let subject = (
+        from.clone(),
+        ChangeKind::ForLostRegion,
+        RecordId::Key(settings.key),
+    );
+    let queued = state.queued_changes.get(&subject);
+    if queued.is_some_and(|queued| queued.number <= parcel.received) {
+        return None;
+    }
+
+    // A request that the callers here did not know of may take away what they have given.
+    Some(if settings.requested > change.known {
+        change.without_gifts()
+    } else {
+        change.clone()
+    })
+}
+
+/// Removes what is known of a deleted copy. If this region has the key, it may still list that copy, so the record
+/// stays, and refuses every call.
+fn forget_key(state: &State, from: &RegionName, key: KeyName, changes: &mut Changes) {
+    for grant in state.peer_grants(from, key) {
+        changes.remove(RowKey::PeerGrant(from.clone(), key, grant.id));
+    }
+
+    let Some(own) = state.key(&key) else {
+        return changes.remove(RowKey::PeerKey(from.clone(), key));
+    };
+    changes.put(Row::PeerKey(Arc::new(PeerKey {
+        enabled: false,
+        is_disabled_by_link: false,
+        aliases: BTreeSet::new(),
+        ..state.regional_settings(from, own)
+    })));
+}
+
+fn store_blocks(state: &State, parcel: &AcceptParcel, changes: &mut Changes) {
+    let from = &parcel.from;
+    let copies_of = |of: IdentityId| {
+        let copies = state.peer_blocks(from);
+        copies.filter(move |copy| copy.block.of == of && copy.incarnation == parcel.incarnation)
+    };
+
+    for unblocked in &parcel.unblocked {
+        for copy in copies_of(unblocked.of) {
+            changes.remove(RowKey::PeerBlock(from.clone(), copy.tag));
+        }
+
+        // The sender also knew of its own earlier block, which this region may have adopted.
+        let was_known = |own: &Block| {
+            let is_adopted = copies_of(own.of).any(|copy| copy.block == *own);
+            unblocked.lifted.contains(&own.since) || (is_adopted && !unblocked.lifted.is_empty())
+        };
+        if state.block(&unblocked.of).is_some_and(|own| was_known(own)) {
+            changes.remove(RowKey::Block(unblocked.of));
+        }
+    }
+
+    // What does not fit is left to the comparison of the whole lists, which status reports.
+    let room = BLOCKS_MAX.saturating_sub(state.blocks().len());
+    let room = room.min(PEER_BLOCKS_MAX.saturating_sub(state.peer_blocks(from).count()));
+    let fits =
+        |sent: &&PeerBlock| sent.block.reason.len() + sent.block.operator.len() <= PEER_BLOCK_TEXT_BYTES_MAX;
+
+    for sent in parcel.blocks.iter().filter(fits).take(room) {
+        let copy = PeerBlock {
+            region: from.clone(),
+            tag: sent.tag,
+            incarnation: parcel.incarnation,
+            block: Block {
+                all_regions: false,
+                ..sent.block.clone()
+            },
+            is_lifted: false,
+        };
+        if sent.block.all_regions && state.must_adopt(&copy) {
+            changes.put(Row::Block(Arc::new(copy.block.clone())));
+        }
+
+        if copies_of(copy.block.of).all(|held| held.tag != copy.tag) {
+            for replaced in copies_of(copy.block.of) {
+                if sent.block.all_regions
+                    && state
+                        .block(&copy.block.of)
+                        .is_some_and(|own| **own == replaced.block)
+                {
+                    changes.put(Row::Block(Arc::new(copy.block.clone())));
+                }
+                changes.remove(RowKey::PeerBlock(from.clone(), replaced.tag));
+            }
+            changes.put(Row::PeerBlock(Arc::new(copy)));
+        }
+    }
+}

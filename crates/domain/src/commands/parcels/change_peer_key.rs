@@ -1,0 +1,168 @@
+//! Changes a lost region's copy of a multi-Region key. A stand-in changes its record of the copy, and queues the change
+//! for its partners. The region itself applies it when it returns.
+
+use crate::commands::Outcome;
+use crate::limits::REPLACED_POLICIES_MAX;
+use crate::model::error::StateProblem;
+use crate::model::key::Key;
+use crate::model::lost_revocations::Revocation;
+use crate::model::multi_region::RecordId;
+use crate::model::parcels::ChangeKind;
+use crate::model::peer_keys::{ChangePeerKey, KeyChange, PeerKey};
+use crate::model::rows::Row;
+use crate::multi_region::partner_queue::queue;
+use crate::rules::region::current_region;
+use crate::rules::validation::{check_policy, check_text_bytes};
+use crate::vocabulary::{KeyArn, RegionName};
+use crate::{Changes, Effect, KmsError, Reply, State};
+use std::sync::Arc;
+
+/// Applies a caller's change, or one from a partner's parcel.
+pub(crate) fn handle(state: &State, command: &ChangePeerKey) -> Outcome {
+    state.check_fence()?;
+    let ChangePeerKey {
+        region, key, change, ..
+    } = command;
+    if let Some(policy) = &change.policy {
+        check_policy(policy)?;
+    }
+
+    let mut changes = Changes::none();
+    match &command.from {
+        None => record_call(state, command, &mut changes)?,
+        Some(from) if *region == current_region(state)?.name => {
+            if let Some(own) = state.key(key).filter(|own| own.has_regional_settings()) {
+                change_own_copy(state, from, own, change, &mut changes);
+            }
+        }
+        Some(_) => {
+            if let Some(row) = state.peer_keys.get(&(region.clone(), *key)) {
+                changes.put(Row::PeerKey(Arc::new(row.after(change))));
+            }
+        }
+    }
+    Ok((Reply::Done, changes))
+}
+
+/// Adds one call to the changes that the lost region has yet to make.
+fn record_call(state: &State, command: &ChangePeerKey, changes: &mut Changes) -> Result<(), KmsError> {
+    let ChangePeerKey { region, key, .. } = command;
+    let (own, own_arn) = state.existing_key(key)?;
+    let arn = KeyArn {
+        region: region.clone(),
+        ..own_arn.clone()
+    };
+
+    let stored = state.peer_keys.get(&(region.clone(), *key));
+    let Some((stored, current)) = stored
+        .zip(state.peer_key(region, key))
+        .filter(|_| state.is_lost(region))
+    else {
+        return Err(KmsError::KeyNotFound(arn));
+    };
+    check_state(&current, &command.change, arn)?;
+    if command.change.enabled == Some(true) && (!own.enabled || own.deletion.is_some()) {
+        return Err(KmsError::UnsupportedOperation(format!(
+            "The copy of this key in {0} serves the callers of {region}, and is not enabled. Enable it in {0} first.",
+            own_arn.region
+        )));
+    }
+
+    let mut change = stored.change.clone().unwrap_or_default();
+    change.known = state.partnership(region).map_or(0, |row| row.received);
+    change.enabled = command.change.enabled.or(change.enabled);
+    if command.change.cancels_deletion {
+        change.cancels_deletion = true;
+        change.enabled = Some(false);
+    }
+    if let Some(policy) = &command.change.policy {
+        change.policy = Some(policy.clone());
+
+        // The region's own policy must stay in the list, however often it is replaced here.
+        change.replaced_policies.truncate(REPLACED_POLICIES_MAX - 2);
+        for replaced in [&stored.policy, &current.policy] {
+            if !change.replaces(replaced) {
+                change.replaced_policies.push(KeyChange::checksum(replaced));
+            }
+        }
+    }
+
+    changes.put(Row::PeerKey(Arc::new(PeerKey {
+        change: Some(change),
+        ..PeerKey::clone(stored)
+    })));
+    for row in state.partnerships() {
+        queue(
+            state,
+            changes,
+            &row.partner,
+            ChangeKind::ForLostRegion,
+            RecordId::Key(*key),
+        );
+    }
+    Ok(())
+}
+
+/// Checks that the state of the lost region's copy allows the call.
+fn check_state(current: &PeerKey, change: &KeyChange, arn: KeyArn) -> Result<(), KmsError> {
+    match current.deletion {
+        None if change.cancels_deletion => Err(KmsError::InvalidState(arn, StateProblem::NotPendingDeletion)),
+        Some(_) if change.enabled.is_some() => {
+            Err(KmsError::InvalidState(arn, StateProblem::PendingDeletion))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Makes the changes that callers have requested at `from` while this region was lost.
+fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChange, changes: &mut Changes) {
+    // A change that the callers did not know of may be a revocation.
+    let record = RecordId::Key(own.name);
+    let queued = state
+        .queued_changes
+        .get(&(from.clone(), ChangeKind::Regional, record));
+    let change = match queued {
+        Some(queued) if queued.requested > change.known => change.without_gifts(),
+        _ => change.clone(),
+    };
+
+    let mut key = own.clone();
+    if change.cancels_deletion && !own.was_destroyed() {
+        key.deletion = None;
+    }
+    if let Some(enabled) = change.enabled.filter(|_| key.deletion.is_none()) {
+        key.enabled = enabled && !own.is_disabled_by_link();
+    }
+
+    if let Some(policy) = change.policy.as_ref().filter(|policy| **policy != own.policy) {
+        let with_policy = Key {
+            policy: policy.clone(),
+            ..key.clone()
+        };
+        if change.replaces(&own.policy)
+            && own.link_in_force().is_none()
+            && check_text_bytes(&with_policy).is_ok()
+        {
+            key = with_policy;
+        } else {
+            let advice = format!(
+                "Check the policy of key {}: callers replaced it both here and at {from} during a failover, and the \
+                 audit trail of {from} has the other one",
+                own.name
+            );
+            state.add_lost_revocation(changes, Revocation::Manual(advice));
+        }
+    }
+
+    if key != *own {
+        key.raise_authz_revision();
+        changes.put(Row::Key(Arc::new(key)));
+        changes.effect(Effect::Evict {
+            key: own.name,
+            material: None,
+        });
+    }
+
+    // The partner's record has the whole change, so it needs the result even if nothing has changed here.
+    queue(state, changes, from, ChangeKind::Regional, record);
+}

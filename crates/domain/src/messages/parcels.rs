@@ -1,0 +1,112 @@
+//! Builds the content of a parcel from the current state, and turns a received one into commands.
+
+use crate::model::command::{DisableLinkedKey, EndGrant};
+use crate::model::identity::Block;
+use crate::model::key::KeyName;
+use crate::model::multi_region::RecordId;
+use crate::model::parcels::{AcceptParcel, ChangeKind, QueuedChange, Unblocked};
+use crate::model::peer_blocks::{BlockTag, PeerBlock};
+use crate::model::peer_keys::{ChangePeerKey, PeerKey};
+use crate::{Command, State};
+
+/// Adds the next queued change to a parcel. The caller adds the shipment for one of [`ChangeKind::Shipped`].
+pub fn add_to_parcel(
+    state: &State,
+    parcel: &mut AcceptParcel,
+    change: &QueuedChange,
+    tag_of: impl FnOnce(&Block) -> BlockTag,
+) {
+    let partnership = state.partnership(&change.partner);
+    parcel.through = change.number;
+    parcel.received = partnership.map_or(0, |row| row.received);
+    parcel.is_complete = partnership.is_some_and(|row| row.has_all_keys)
+        && state
+            .queued_changes(&change.partner, change.number)
+            .next()
+            .is_none();
+
+    match (change.kind, change.record) {
+        // A returning partner may have to refuse the record, but can always apply its disables.
+        (ChangeKind::Shipped, RecordId::Key(name)) => add_disables(state, parcel, name),
+        (ChangeKind::Regional, RecordId::Key(name)) => {
+            add_disables(state, parcel, name);
+            match state.key(&name) {
+                Some(key) if key.has_regional_settings() => {
+                    parcel.keys.push(PeerKey {
+                        requested: change.requested,
+                        ..state.regional_settings(&parcel.from, key)
+                    });
+                }
+                None if name.key_id.is_multi_region() => parcel.deleted_keys.push(name),
+                _ => {}
+            }
+        }
+        (ChangeKind::Regional, RecordId::Grant(key, id)) => match state.grant(&key, &id) {
+            Some(grant) => parcel.grants.push((**grant).clone()),
+            None => parcel.ended_grants.push(EndGrant { key, id }),
+        },
+        (ChangeKind::Regional, RecordId::Identity(of)) => match state.block(&of) {
+            Some(block) => parcel.blocks.push(PeerBlock {
+                region: parcel.from.clone(),
+                tag: tag_of(block),
+                incarnation: parcel.incarnation,
+                block: Block::clone(block),
+                is_lifted: false,
+            }),
+            None => parcel.unblocked.push(Unblocked {
+                of,
+                lifted: change.lifted.clone(),
+            }),
+        },
+        (ChangeKind::ForLostRegion, RecordId::Key(key)) => {
+            let rows = state
+                .sites()
+                .filter_map(|site| state.peer_keys.get(&(site.name.clone(), key)));
+            for row in rows {
+                parcel
+                    .key_changes
+                    .extend(row.change.clone().map(|change| ChangePeerKey {
+                        region: row.region.clone(),
+                        key,
+                        change,
+                        from: None,
+                    }));
+            }
+        }
+        _ => {}
+    }
+}
+
+fn add_disables(state: &State, parcel: &mut AcceptParcel, key: KeyName) {
+    let link = state.key(&key).and_then(|key| key.link_in_force());
+    if let Some(link) =
+        link.filter(|link| (link.is_disable_pending || !link.enabled) && !link.disables.is_empty())
+    {
+        let reported = link.disables.clone();
+        parcel.disables.push(DisableLinkedKey { key, reported });
+    }
+}
+
+/// Returns the commands that apply a partner's parcel, in order. Its shipments must have been applied before.
+pub fn parcel_commands(state: &State, mut parcel: AcceptParcel) -> Vec<Command> {
+    let from = parcel.from.clone();
+    if state
+        .partnership(&from)
+        .is_some_and(|row| parcel.through <= row.received)
+    {
+        return Vec::new();
+    }
+
+    let disables = std::mem::take(&mut parcel.disables)
+        .into_iter()
+        .filter(|disable| state.lacks_disable(&from, &disable.key, &disable.reported))
+        .map(Command::DisableLinkedKey);
+    let key_changes = std::mem::take(&mut parcel.key_changes).into_iter().map(|change| {
+        let from = Some(from.clone());
+        Command::ChangePeerKey(Box::new(ChangePeerKey { from, ..change }))
+    });
+
+    // This one is last, because it records that the parcel has been applied.
+    let rest = Command::AcceptParcel(Box::new(parcel));
+    disables.chain(key_changes).chain([rest]).collect()
+}

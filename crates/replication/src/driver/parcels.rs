@@ -1,0 +1,129 @@
+//! Gets each change that a stand-in partner must not miss to that partner, or else to a majority of the council.
+//! [`kms_domain::model::parcels`] describes the queue and the parcels.
+
+mod collecting;
+pub(crate) mod packing;
+mod sending;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kms_domain::feature_level::PARCELS_LEVEL;
+use kms_domain::model::parcels::SetPartners;
+use kms_domain::model::rows::PeerRegion;
+use kms_domain::vocabulary::RegionName;
+use kms_domain::{Command, State};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::council::propose;
+use super::{Handle, Shared};
+pub(crate) use collecting::{apply_parcels, collect_before_adopting};
+
+/// How long the changes for a partner that responds may fail to arrive before status reports it.
+const UNSHARED_MAX: Duration = Duration::from_secs(15);
+
+/// Runs the leader's tasks. Never returns.
+pub(super) async fn maintain(shared: Arc<Shared>) {
+    let mut tasks = JoinSet::new();
+    for partner in shared.partners.names() {
+        tasks.spawn(sending::deliver(Arc::clone(&shared), partner.clone()));
+        tasks.spawn(sending::leave(Arc::clone(&shared), partner.clone()));
+    }
+    tasks.spawn(collecting::maintain(Arc::clone(&shared)));
+
+    loop {
+        sleep(shared.limits.poll_interval / 5).await;
+        if let Some(state) = leading_state(&shared) {
+            update_partners(&shared, &state).await;
+        }
+    }
+}
+
+/// Returns the state if this node is to send and collect parcels.
+fn leading_state(shared: &Shared) -> Option<Arc<State>> {
+    Some(shared.region.state()).filter(|state| shared.region.leads() && state.exchanges_parcels())
+}
+
+/// Queues changes for the configured partners, from the moment at which each is known to accept parcels.
+async fn update_partners(shared: &Shared, state: &State) {
+    let was_partner = |peer: &PeerRegion| state.partnerships().any(|row| row.partner == peer.name);
+    let partners: Vec<RegionName> = state
+        .sites()
+        .filter(|peer| shared.partners.contains(&peer.name))
+        .filter(|peer| was_partner(peer) || shared.levels.of(peer) >= Some(PARCELS_LEVEL))
+        .map(|peer| peer.name.clone())
+        .collect();
+
+    let is_current = partners.len() == state.partnerships().count()
+        && partners
+            .iter()
+            .all(|partner| state.partnership(partner).is_some());
+    if is_current {
+        return;
+    }
+
+    let command = Command::SetPartners(SetPartners { partners });
+    if let Err(error) = propose(shared, command, Instant::now() + shared.limits.region_timeout).await {
+        tracing::warn!(%error, "failed to record the stand-in partners; will retry");
+        sleep(shared.limits.poll_interval).await;
+    }
+}
+
+/// The members other than `partner` that can hold its parcels, as far as this node knows.
+fn holders<'a>(
+    shared: &'a Shared,
+    state: &'a State,
+    partner: &'a RegionName,
+) -> impl Iterator<Item = &'a Arc<PeerRegion>> {
+    state.other_members().filter(move |peer| {
+        let is_too_old = shared.levels.of(peer).is_some_and(|level| level < PARCELS_LEVEL);
+        peer.name != *partner && !is_too_old && shared.may_reach(&peer.name)
+    })
+}
+
+impl Handle {
+    /// Waits briefly until each partner, or else a majority of the council, has the changes of the log entry at
+    /// `log_index`. They may be revocations, so the call succeeds in any case.
+    pub async fn await_majority(&self, log_index: u64, deadline: Instant) {
+        let shared = &self.shared;
+        let state = shared.region.state();
+        if !state.exchanges_parcels() {
+            return;
+        }
+
+        let is_possible = |partner: &RegionName| {
+            shared.may_reach(partner) || state.is_majority_with(holders(shared, &state, partner).count())
+        };
+        let awaited: Vec<(RegionName, u64)> = state
+            .partnerships()
+            .filter(|row| row.newest_index >= log_index && is_possible(&row.partner))
+            .map(|row| (row.partner.clone(), row.newest))
+            .collect();
+
+        let is_shared = |state: &State| {
+            awaited.iter().all(|(partner, newest)| {
+                state
+                    .oldest_unshared_change(partner)
+                    .is_none_or(|oldest| oldest > *newest)
+            })
+        };
+        self.await_sharing(is_shared, deadline).await;
+    }
+
+    /// Returns the partners that lack changes which no majority holds for them. Only the leader knows of any.
+    pub fn undelivered_partners(&self, state: &State) -> Vec<String> {
+        let shared = &self.shared;
+        let is_undelivered = |partner: &&RegionName| {
+            let failing_since = shared
+                .partners
+                .update(partner, |row| row.unshared_since)
+                .flatten();
+            state.oldest_unshared_change(partner).is_some()
+                && failing_since
+                    .is_some_and(|since| !shared.responds(partner) || since.elapsed() >= UNSHARED_MAX)
+        };
+        let partners = shared.partners.names().filter(is_undelivered);
+        partners.map(ToString::to_string).collect()
+    }
+}

@@ -1,0 +1,380 @@
+//! A revocation reaches a majority before its call returns, and a site that has been away asks a majority.
+
+use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, grants, on};
+use anyhow::{Context, ensure};
+use kms_domain::vocabulary::KmipOperation::{Activate, Destroy, GetAttributes, ReKey};
+use kms_harness::aws_client::{AwsClient, Credentials, signer};
+use kms_harness::calls::{SETTLED, iam, new_user, reported};
+use kms_harness::cluster::ACCOUNT;
+use kms_harness::failover::{LOST, SUCCESSOR};
+use kms_harness::kmip;
+use kms_harness::names::NodeName;
+use kms_harness::wait::until;
+use kms_kmip::requests::{self, name, register_key};
+use kms_kmip::tag;
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+use std::process::Command;
+use std::time::Duration;
+
+const DISABLED: &str = "DisabledException";
+/// A stand-in replaces the errors that depend on a key with this one, and a starting site sends it too.
+const RETRYABLE: &str = "DependencyTimeoutException";
+const UNKNOWN: &str = "UnrecognizedClientException";
+
+/// A site that reaches no other member starts after 30 seconds.
+const ALONE_WITHIN: Duration = Duration::from_secs(120);
+
+impl Sites {
+    /// Creates a user who may do everything, and waits until the partner knows of it.
+    async fn create_caller(&self, user: &str) -> anyhow::Result<Credentials> {
+        let caller = signer(new_user(&self.cluster, LOST, user)?);
+        let policy = json!({"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "kms:*", "Resource": "*"}});
+        let (user, document) = (format!("UserName={user}"), format!("PolicyDocument={policy}"));
+        iam(
+            &self.cluster,
+            LOST,
+            &["PutUserPolicy", &user, "PolicyName=all", &document],
+        )?;
+        self.await_delivery(LOST, SUCCESSOR).await?;
+        Ok(caller)
+    }
+
+    /// Creates a multi-Region key whose copies are not linked, and waits until the stand-in serves it.
+    async fn create_replicated_key(&self, alias: &str) -> anyhow::Result<String> {
+        let key = self
+            .create_key(OWNER, alias, json!({"MultiRegion": true}))
+            .await?;
+        self.kmsctl(&format!("-c {LOST} replicate {key} {SUCCESSOR} --wait"))?;
+        self.expect(STAND_IN, "Encrypt", encrypt(&key), "CiphertextBlob")
+            .await?;
+        Ok(key)
+    }
+
+    /// Repeats a call until it gets the refusal. It must never succeed, not even while the site is starting.
+    async fn only_refuses(
+        &self,
+        (to, signed_for): Route,
+        caller: &Credentials,
+        (operation, request): (&str, Value),
+        refusal: &str,
+    ) -> anyhow::Result<()> {
+        until(&format!("{refusal} from {to}"), SETTLED, || async {
+            let client = AwsClient::new(&self.cluster, to, 0)?.signing_for(signed_for);
+            let response = client.kms(caller, operation, &request).await?;
+            assert!(response["__type"].is_string(), "{to} served {request}");
+            ensure!(response["__type"] == refusal, "{response}");
+            Ok(())
+        })
+        .await
+    }
+
+    async fn refuses_key(&self, route: Route, key: &str, refusal: &str) -> anyhow::Result<()> {
+        self.only_refuses(route, &self.caller, ("Encrypt", encrypt(key)), refusal)
+            .await
+    }
+
+    /// The stand-in must be serving, because it would otherwise send the same error.
+    async fn stand_in_refuses(&self, key: &str) -> anyhow::Result<()> {
+        self.admits(STAND_IN, &self.caller).await?;
+        self.refuses_key(STAND_IN, key, RETRYABLE).await
+    }
+
+    async fn refuses_caller(&self, route: Route, caller: &Credentials) -> anyhow::Result<()> {
+        let call = ("GenerateRandom", json!({"NumberOfBytes": 1}));
+        self.only_refuses(route, caller, call, UNKNOWN).await
+    }
+
+    async fn admits(&self, (to, signed_for): Route, caller: &Credentials) -> anyhow::Result<()> {
+        until(&format!("{to} to admit the caller"), ALONE_WITHIN, || async {
+            let client = AwsClient::new(&self.cluster, to, 0)?.signing_for(signed_for);
+            let request = json!({"NumberOfBytes": 1});
+            let response = client.kms(caller, "GenerateRandom", &request).await?;
+            ensure!(response["__type"].is_null(), "{response}");
+            Ok(())
+        })
+        .await
+    }
+
+    fn delete_access_key(&self, region: &str, user: &str, caller: &Credentials) -> anyhow::Result<()> {
+        let (user, id) = (
+            format!("UserName={user}"),
+            format!("AccessKeyId={}", caller.access_key_id()),
+        );
+        iam(&self.cluster, region, &["DeleteAccessKey", &user, &id]).map(drop)
+    }
+
+    fn signal(&self, region: &str, signal: Signal) -> anyhow::Result<()> {
+        self.cluster.node(&NodeName::new(region, 1)).signal(signal)
+    }
+
+    /// Starts a site without waiting for it, so that the test sees its first responses.
+    fn launch(&self, region: &str) -> anyhow::Result<()> {
+        self.cluster.start(&NodeName::new(region, 1))
+    }
+
+    /// Waits until status no longer reports a problem.
+    async fn stops_reporting(&self, code: &str) -> anyhow::Result<()> {
+        until(&format!("the end of {code}"), SETTLED, || async {
+            let output = Command::new(&self.cluster.binaries().kmsctl)
+                .arg("--config")
+                .arg(self.cluster.kmsctl_config())
+                .args(["status", "--output", "json"])
+                .output()?;
+            let printed = String::from_utf8(output.stdout)?;
+            ensure!(
+                printed.contains("Problems") && !printed.contains(code),
+                "{printed}"
+            );
+            Ok(())
+        })
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stand_in_refuses_what_the_addressed_copy_of_a_multi_region_key_refuses() -> anyhow::Result<()> {
+    let sites = Sites::start("addressed_copy").await?;
+    let disabled = sites.create_replicated_key("alias/disabled").await?;
+    let denied = sites.create_replicated_key("alias/denied").await?;
+    let doomed = sites.create_replicated_key("alias/doomed").await?;
+    let granted = sites.create_replicated_key("alias/granted").await?;
+    let replica = |key: &str| key.replace(LOST, SUCCESSOR);
+
+    // Both copies grant the same access, and then the addressed one takes it away.
+    let grantee = signer(new_user(&sites.cluster, LOST, "volumes")?);
+    let principal = format!("arn:aws:iam::{ACCOUNT}:user/volumes");
+    let grant = grants::create(&sites, OWNER, &granted, &principal).await?;
+    grants::create(&sites, PARTNER, &replica(&granted), &principal).await?;
+    let as_grantee = AwsClient::new(&sites.cluster, SUCCESSOR, 0)?.signing_for(LOST);
+    let served = as_grantee.kms(&grantee, "Encrypt", &encrypt(&granted)).await?;
+    assert!(served["CiphertextBlob"].is_string(), "{served}");
+
+    sites.call(OWNER, "RevokeGrant", grant.named()).await?;
+    disputes::deny(&sites, OWNER, &denied, "kms:Encrypt").await?;
+    sites.call(OWNER, "ScheduleKeyDeletion", on(&doomed)).await?;
+    sites.call(OWNER, "DisableKey", on(&disabled)).await?;
+    sites.kill(LOST)?;
+
+    sites.stand_in_refuses(&disabled).await?;
+    sites.stand_in_refuses(&denied).await?;
+    sites.stand_in_refuses(&doomed).await?;
+    sites
+        .only_refuses(STAND_IN, &grantee, ("Encrypt", encrypt(&granted)), RETRYABLE)
+        .await?;
+
+    // The partner's own callers use its own copies, as in AWS.
+    for key in [&disabled, &denied, &doomed] {
+        sites.call(PARTNER, "Encrypt", encrypt(&replica(key))).await?;
+    }
+
+    // A successor can end each refusal, and add one. The returning site then does the same.
+    sites.promote().await?;
+    sites.expect(STAND_IN, "EnableKey", on(&disabled), "{}").await?;
+    disputes::deny(&sites, STAND_IN, &denied, "kms:Sign").await?;
+    sites.call(STAND_IN, "CancelKeyDeletion", on(&doomed)).await?;
+    sites.call(STAND_IN, "EnableKey", on(&doomed)).await?;
+    sites.call(STAND_IN, "DisableKey", on(&granted)).await?;
+    for key in [&disabled, &denied, &doomed] {
+        sites.call(STAND_IN, "Encrypt", encrypt(key)).await?;
+    }
+    sites.stand_in_refuses(&granted).await?;
+    sites
+        .call(PARTNER, "Encrypt", encrypt(&replica(&granted)))
+        .await?;
+
+    sites.launch(LOST)?;
+    sites.refuses_key(OWNER, &granted, DISABLED).await?;
+    for key in [&disabled, &denied, &doomed] {
+        sites.call(OWNER, "Encrypt", encrypt(key)).await?;
+    }
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn successor_has_the_revocations_that_it_was_down_for() -> anyhow::Result<()> {
+    let sites = Sites::start("left_at_witness").await?;
+    sites.protect(LOST).await?;
+    let leaver = sites.create_caller("leaver").await?;
+    let protected = sites.create_key(OWNER, "alias/app", json!({})).await?;
+    let replicated = sites.create_replicated_key("alias/replicated").await?;
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt(&protected), "CiphertextBlob")
+        .await?;
+
+    sites.kill(SUCCESSOR)?;
+    sites.delete_access_key(LOST, "leaver", &leaver)?;
+    for key in [&protected, &replicated] {
+        sites.call(OWNER, "DisableKey", on(key)).await?;
+    }
+    sites.kill(LOST)?;
+
+    sites.launch(SUCCESSOR)?;
+    sites.refuses_caller(STAND_IN, &leaver).await?;
+    sites.stand_in_refuses(&replicated).await?;
+
+    sites.promote().await?;
+    sites.refuses_caller(STAND_IN, &leaver).await?;
+    sites.stand_in_refuses(&protected).await?;
+    sites.stops_reporting("revocations_unchecked").await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_site_has_the_revocations_of_its_frozen_successor() -> anyhow::Result<()> {
+    let sites = Sites::start("frozen_successor").await?;
+    sites.protect(LOST).await?;
+    let leaver = sites.create_caller("leaver").await?;
+    let stayer = sites.create_caller("stayer").await?;
+    let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt(&key), "CiphertextBlob")
+        .await?;
+
+    sites.fail_over().await?;
+    until("the successor to manage the user", SETTLED, || async {
+        sites.delete_access_key(SUCCESSOR, "leaver", &leaver)
+    })
+    .await?;
+    sites.expect(STAND_IN, "DisableKey", on(&key), "{}").await?;
+    sites.signal(SUCCESSOR, Signal::SIGSTOP)?;
+
+    sites.launch(LOST)?;
+    sites.refuses_caller(OWNER, &leaver).await?;
+    sites.admits(OWNER, &stayer).await?;
+    assert!(sites.call(OWNER, "Encrypt", encrypt(&key)).await.is_err());
+
+    sites.signal(SUCCESSOR, Signal::SIGCONT)?;
+    sites.refuses_key(OWNER, &key, DISABLED).await?;
+    sites.refuses_caller(OWNER, &leaver).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_partner_serves_no_destroyed_or_replaced_kmip_key() -> anyhow::Result<()> {
+    let sites = Sites::start("kmip_at_witness").await?;
+    let cluster = &sites.cluster;
+    let files = kmip::add_client(cluster, "orders", "database")?;
+    let connect = async |region| kmip::Client::connect(cluster, &NodeName::new(region, 1), &files).await;
+
+    let mut client = connect(LOST).await?;
+    let destroyed = client.add(register_key(&[7; 32], &[name("old")])).await?;
+    let replaced = client.add(requests::create(256, &[])).await?;
+    client.call(requests::on(&replaced, Activate, [])).await?;
+    sites.await_delivery(LOST, SUCCESSOR).await?;
+    connect(SUCCESSOR).await?.get(&destroyed).await?;
+
+    sites.kill(SUCCESSOR)?;
+    client.call(requests::on(&destroyed, Destroy, [])).await?;
+
+    // The replacement exists, but its client must not use it while only one site has it.
+    let unconfirmed = client.add(requests::on(&replaced, ReKey, [])).await;
+    assert!(
+        format!("{unconfirmed:?}").contains("has not reached"),
+        "{unconfirmed:?}"
+    );
+    let links = async |client: &mut kmip::Client| {
+        let name = tag::ATTRIBUTE_NAME.text("Link");
+        let attributes = client
+            .call(requests::on(&replaced, GetAttributes, [name]))
+            .await?;
+        anyhow::Ok(Vec::from_iter(attributes.all(tag::ATTRIBUTE).cloned()))
+    };
+    let replacement = links(&mut client).await?;
+    assert_eq!(replacement.len(), 1);
+    sites.signal(LOST, Signal::SIGSTOP)?;
+
+    sites.launch(SUCCESSOR)?;
+    until("the partner to serve KMIP", SETTLED, || async {
+        let mut client = connect(SUCCESSOR).await?;
+        assert!(client.get(&destroyed).await.is_err(), "the key is back");
+        assert_eq!(links(&mut client).await?, replacement);
+        Ok(())
+    })
+    .await?;
+
+    let mut client = connect(SUCCESSOR).await?;
+    let refusal = client.get(&destroyed).await.err().context("the key is back")?;
+    assert!(format!("{refusal:?}").contains("destroyed"), "{refusal:?}");
+    sites.signal(LOST, Signal::SIGCONT)?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn block_and_its_removal_reach_a_site_that_was_down() -> anyhow::Result<()> {
+    let sites = Sites::start("block_everywhere").await?;
+    let leaked = sites.create_caller("leaked").await?;
+    let cleared = sites.create_caller("cleared").await?;
+    let blocks = |region: &str, verb: &str, caller: &Credentials| {
+        sites.kmsctl(&format!("-c {region} blocks {verb} {}", caller.access_key_id()))
+    };
+    blocks(LOST, "add --reason test", &cleared)?;
+    sites.refuses_caller(PARTNER, &cleared).await?;
+
+    // The site that took the commands is gone by the time that the other returns.
+    sites.kill(LOST)?;
+    blocks(SUCCESSOR, "add --reason test", &leaked)?;
+    blocks(SUCCESSOR, "remove", &cleared)?;
+    sites.admits(STAND_IN, &cleared).await?;
+    sites.kill(SUCCESSOR)?;
+
+    sites.launch(LOST)?;
+    sites.refuses_caller(OWNER, &leaked).await?;
+    sites.admits(OWNER, &cleared).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_fails_while_a_revocation_has_no_majority() -> anyhow::Result<()> {
+    let sites = Sites::start("no_majority").await?;
+    let leaver = sites.create_caller("leaver").await?;
+
+    // A site that is cut off keeps serving, and accepts revocations.
+    sites.kill(SUCCESSOR)?;
+    sites.kill(WITNESS)?;
+    sites.delete_access_key(LOST, "leaver", &leaver)?;
+    sites.refuses_caller(OWNER, &leaver).await?;
+    let report = reported(&sites.cluster, "revocations_unchecked", "reached neither").await?;
+    let mut problems = report["Problems"].as_array().into_iter().flatten();
+    let problem = problems.find(|problem| problem["Code"] == "revocations_unchecked");
+    assert_eq!(problem.context("no problem")?["Severity"], "failing");
+
+    sites.cluster.bring_up_region(WITNESS).await?;
+    sites.stops_reporting("revocations_unchecked").await?;
+    sites.kill(LOST)?;
+    sites.launch(SUCCESSOR)?;
+    sites.refuses_caller(STAND_IN, &leaver).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn site_that_reaches_no_member_serves_and_says_so() -> anyhow::Result<()> {
+    let sites = Sites::start("starts_alone").await?;
+    let leaver = sites.create_caller("leaver").await?;
+    sites.kill(LOST)?;
+    sites.kmsctl(&format!(
+        "-c {SUCCESSOR} blocks add {} --reason test",
+        leaver.access_key_id()
+    ))?;
+    sites.kill(SUCCESSOR)?;
+    sites.kill(WITNESS)?;
+
+    // Until then its callers get an error that they retry.
+    sites.launch(LOST)?;
+    let call = ("GenerateRandom", json!({"NumberOfBytes": 1}));
+    sites.only_refuses(OWNER, &leaver, call, RETRYABLE).await?;
+    sites.admits(OWNER, &sites.caller).await?;
+    reported(&sites.cluster, "revocations_unchecked", "has not caught up").await?;
+
+    sites.cluster.bring_up_region(WITNESS).await?;
+    sites.stops_reporting("revocations_unchecked").await?;
+    sites.refuses_caller(OWNER, &leaver).await?;
+    sites.cluster.passed();
+    Ok(())
+}
