@@ -15,7 +15,8 @@ use prost::Message;
 
 impl AdminCall {
     /// Creates an access key for the named user. A user that does not exist yet is created as an
-    /// administrator of the account, unless the request names an `existing_user`.
+    /// administrator of the account, unless the request names an `existing_user`. With `or_first_user`, such a
+    /// request may still create the account's first user.
     pub(crate) async fn create_access_key(
         &self,
         request: v1::CreateAccessKeyRequest,
@@ -32,9 +33,12 @@ impl AdminCall {
 
         let new_key = NewAccessKey::new(&self.keyring);
         let decide = |allowed: &Authorized| {
-            let user = match request.existing_user {
-                Some(_) => Some(find_user(allowed.state(), &principal)?),
-                None => None,
+            let may_create_user = request.existing_user.is_none()
+                || (request.or_first_user && is_unused(allowed.state(), principal.account()));
+            let user = if may_create_user {
+                None
+            } else {
+                Some(find_user(allowed.state(), &principal)?)
             };
             let secret = new_key.secret_for(&self.keyring, allowed.state(), principal.account())?;
             let wrapping_key = secret.wrapping_key;
@@ -60,6 +64,12 @@ impl AdminCall {
             created_administrator: user.map(|user| user == IamId::of_access_key(&id)),
         })
     }
+}
+
+/// Whether the account has no user. Deleted access keys count too, because they show that it has had one.
+fn is_unused(state: &State, account: AccountId) -> bool {
+    state.iam_of(account, IamKind::User).next().is_none()
+        && state.access_keys_of(account, None).next().is_none()
 }
 
 /// Finds the user with exactly the principal's name, as the command does before it generates one.

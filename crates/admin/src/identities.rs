@@ -51,6 +51,7 @@ pub(crate) fn account(state: &State, row: &Account) -> v1::Account {
         home_region: row.home.to_string(),
         revision: row.revision,
         unacknowledged_by: unacknowledged_by(state, IdentityId::Account(row.id)),
+        unprotected: row.opts_out_of_protection.then_some(true),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use crate::call::AdminCall;
 use crate::identities::parse_field;
-use kms_domain::model::protection::ProtectedAccount;
+use kms_domain::model::protection::{ProtectByDefault, ProtectedAccount};
 use kms_domain::state::Gap;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, KmsError, State};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
+use kms_proto::EVERY_ACCOUNT;
 use kms_proto::admin::v1;
 use std::collections::BTreeSet;
 
@@ -16,9 +17,15 @@ impl AdminCall {
         &self,
         request: v1::ProtectAccountRequest,
     ) -> Result<v1::ProtectAccountResponse, OperationError> {
-        let account = parse_field("account_id", &request.account_id)?;
+        let account = match request.account_id.as_str() {
+            EVERY_ACCOUNT => None,
+            id => Some(parse_field("account_id", id)?),
+        };
         let state = &self.view_after_first_heartbeats().await?.state;
-        if state.account(account).is_none() && state.key_count_of(account) == 0 {
+        if let Some(account) = account
+            && state.account(account).is_none()
+            && state.key_count_of(account) == 0
+        {
             return Err(KmsError::NotFound(format!(
                 "account {account} is not known in {}; create it with `kmsctl accounts create`, and repeat the command",
                 self.config.region
@@ -40,11 +47,11 @@ impl AdminCall {
         let response = v1::ProtectAccountResponse {
             partners: partners.iter().map(ToString::to_string).collect(),
         };
-        self.command(
-            &request,
-            Command::ProtectAccount(ProtectedAccount { account, partners }),
-        )
-        .await?;
+        let command = match account {
+            Some(account) => Command::ProtectAccount(ProtectedAccount { account, partners }),
+            None => Command::ProtectByDefault(ProtectByDefault { partners }),
+        };
+        self.command(&request, command).await?;
         Ok(response)
     }
 
@@ -77,6 +84,17 @@ impl AdminCall {
             "cannot protect the account, because {reason}"
         )))
     }
+}
+
+/// Iterates over the region's settings of protection, each with its account id or [`EVERY_ACCOUNT`].
+pub(crate) fn settings(state: &State) -> impl Iterator<Item = (String, &BTreeSet<RegionName>)> {
+    let default = state
+        .default_partners()
+        .map(|partners| (EVERY_ACCOUNT.to_owned(), partners));
+    let own = state
+        .protected_accounts()
+        .map(|row| (row.account.to_string(), &row.partners));
+    default.into_iter().chain(own)
 }
 
 fn pending_failback(config: &Config, state: &State) -> Option<String> {
@@ -123,13 +141,11 @@ pub fn protection_problem(config: &Config, state: &State) -> Option<String> {
             "its protected keys have no second copy, because its stand-in partners are retired".to_owned(),
         );
     }
-    if let Some(row) = state
-        .protected_accounts()
-        .find(|row| !row.partners.is_empty() && state.without_retired(&row.partners) != partners)
+    if let Some((account, _)) =
+        settings(state).find(|(_, stored)| !stored.is_empty() && state.without_retired(*stored) != partners)
     {
         return Some(format!(
-            "the partners of account {} differ from [stand_in]",
-            row.account
+            "the partners of account {account} differ from [stand_in]"
         ));
     }
     let Some(keys) = state.gaps(&partners).remove(&Gap::Conversion) else {

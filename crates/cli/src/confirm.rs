@@ -31,10 +31,11 @@ pub(crate) fn confirm(question: &str, skip_prompt: bool) -> Result<(), Failure> 
     }
 }
 
-/// Returns whether to prompt in a command that earlier releases ran without confirmation.
+/// Returns whether to offer an optional step, which a command leaves out if it cannot ask. Every step that cannot be
+/// undone still goes through [`confirm`].
 ///
-/// Existing scripts do not pass `--yes`, so they must not be prompted. A script started from a terminal
-/// inherits standard input but usually captures the output, so both must be terminals.
+/// A script started from a terminal inherits standard input but usually captures the output, so both must be
+/// terminals.
 pub(crate) fn is_interactive(yes: bool) -> bool {
     !yes && io::stdin().is_terminal() && io::stdout().is_terminal()
 }

@@ -225,6 +225,7 @@ export interface Identity {
 export interface Account extends Identity {
   AccountId: string;
   Name: string;
+  Unprotected?: boolean;
 }
 
 export interface AccessKey extends Identity {

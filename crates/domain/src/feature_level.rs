@@ -208,3 +208,6 @@ pub const CANCELLATIONS_LEVEL: u32 = 15;
 
 /// Every deactivation of an identity has an id, and a fenced region remembers which ordinary keys it has disabled.
 pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
+
+/// A region can protect accounts by default, and an account can opt out of that when it is created.
+pub const DEFAULT_PROTECTION_LEVEL: u32 = 15;

@@ -123,7 +123,7 @@ macro_rules! home_rows {
 every_home_row!(home_rows);
 
 messages! {
-    AccountRecord => AccountRecord { id, name, status, creation_date, revision, deactivations };
+    AccountRecord => AccountRecord { id, name, status, creation_date, revision, deactivations, opts_out_of_protection };
 }
 
 impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {

@@ -46,7 +46,7 @@ messages! {
     Region => RegionRow {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,
-        covered_at, backup_store, settled_histories, is_witness, dismissed_by,
+        covered_at, backup_store, settled_histories, is_witness, dismissed_by, default_partners,
     } renamed { rollback_reporters => doubted_by };
     AdoptedStore => AdoptedStore { id, location };
     SettledHistory => SettledHistory { incarnation, last_index, is_ancestor };
@@ -90,7 +90,7 @@ messages! {
     };
     UsedFor => UsedFor { request_sha256, material_id };
     KeyUsageRow => KeyUsageRow { key, operation, at, request_id };
-    Account => AccountRow { id, name, status, creation_date, home, revision, deactivations, disputes };
+    Account => AccountRow { id, name, status, creation_date, home, revision, deactivations, disputes, opts_out_of_protection };
     IamResource => IamResourceRow {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,

@@ -139,6 +139,7 @@ impl Cluster {
         let mut admin = self.admin(first)?;
         let created = admin
             .create_account(CreateAccountRequest {
+                unprotected: false,
                 account_id: account.to_owned(),
                 name: format!("local-{account}"),
             })
@@ -163,7 +164,7 @@ impl Cluster {
     ) -> anyhow::Result<AwsCredentials> {
         let message = CreateAccessKeyRequest {
             principal,
-            existing_user: None,
+            ..Default::default()
         };
         let request = within(message, CALL_WITHIN);
         let created = self.admin(node)?.create_access_key(request).await?.into_inner();

@@ -115,3 +115,7 @@ pub mod internal {
         pub use crate::concord::kms::internal::usage::v1;
     }
 }
+
+/// Stands for an account id in ProtectAccount, in a node's health and in a topology. It means every account that has
+/// no setting of its own, and has not opted out.
+pub const EVERY_ACCOUNT: &str = "*";

@@ -16,6 +16,10 @@ const FILE: &str = "generated.toml";
 pub struct Generated {
     /// Whether `backup.required` defaults to true. The installation's first run decides that for good.
     pub requires_backups_by_default: bool,
+    /// Whether `stand_in.protected_accounts` defaults to every account. The first run decides that too.
+    pub(crate) protects_accounts_by_default: bool,
+    /// Whether the topology must choose each site's seal and audit archive. The first run decides that too.
+    pub(crate) requires_choices: bool,
     /// The topology of the last complete run.
     pub(crate) topology: Sections,
     /// What that run expects of the nodes.
@@ -47,9 +51,10 @@ impl Generated {
             return Self::read(&paths.out);
         }
 
-        // On Kubernetes, the chart's Job finishes an installation without `kmsctl setup apply`.
         Ok(Self {
-            requires_backups_by_default: !topology.is_development() && topology.kubernetes.is_empty(),
+            requires_backups_by_default: !topology.is_development(),
+            protects_accounts_by_default: true,
+            requires_choices: !topology.is_development(),
             ..Self::default()
         })
     }

@@ -116,8 +116,8 @@ fn storage_sections(topology: &Topology) -> anyhow::Result<String> {
     }
 
     for (name, section) in [
-        ("object_store", &topology.object_store),
-        ("audit", &topology.audit),
+        ("object_store", topology.object_store.as_ref()),
+        ("audit", topology.audit_section()),
     ] {
         if let Some(section) = section {
             text += &format!("\n[{name}]\n{}", toml::to_string(section)?);

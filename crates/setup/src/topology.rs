@@ -1,5 +1,6 @@
 //! The topology file, which lists the regions, nodes and operators of an installation.
 
+mod defaults;
 mod endpoints;
 mod kubernetes;
 mod settings;
@@ -55,12 +56,16 @@ keep = 7                        # Optional: backups kept per region [default: 7]
 required = true                 # Optional: new keys wait for the backup [default: true in new production installations]
 create_folder = false           # Optional: false fails while the folder is missing [default: false there, or if required]
 
+[audit]                         # Required in a new production installation
+archive = "/mnt/audit"          # The nodes copy their audit records to this folder or s3://BUCKET/PREFIX; false declines
+
+[seal]                          # Required in a new production installation: what protects each site's root key
+provider = "file"               # Setup writes a plain root.key for each node. For other seals, see below
+
 # [object_store]                # Optional: the S3 server, as in kmsd.toml. With it, [backup] can have
 # region = "us-east-1"          # url = "s3://BUCKET/PREFIX" instead of folder and create_folder
 # endpoint = "https://s3.example.com"
 # credentials_file = "/etc/concord/s3-credentials"
-# [audit]                       # Optional: the nodes copy their audit records to this bucket or folder
-# archive = "s3://BUCKET/PREFIX"
 
 # [endpoints.us-east-1]         # Optional: the host name that a region's nodes share
 # host = "kms.us.example.com"
@@ -74,7 +79,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # source = "10.0.9.1"           # Optional: the address from which HAProxy connects
 # [stand_in]                    # Optional: these regions serve each other's endpoints during an outage
 # regions = ["us-east-1", "eu-west-1"]
-# protected_accounts = []       # Optional: the ordinary keys of these accounts get copies in all those regions
+# protected_accounts = ["*"]    # Optional: whose ordinary keys get copies there [default: "*", or all, in new installations]
 # retired = []                  # Optional: those of the regions that have no site any more, but keep their callers
 # guest_sessions = false        # Optional: true makes them accept each other's sessions
 # forward_plaintexts = false    # Optional: true forwards the calls that a stand-in cannot serve
@@ -86,7 +91,7 @@ create_folder = false           # Optional: false fails while the folder is miss
 # [node_settings.us-east-1.1]   # Optional: the same for one node
 # log.filter = "debug"
 
-# [seal.hsm]                    # Optional: the [seal] section of every kmsd.toml. With it, `kmsd seal init`
+# [seal.hsm]                    # Instead of [seal] above: the [seal] section of every kmsd.toml. `kmsd seal init` then
 # provider = "pkcs11"           # creates the root key on a node, and setup writes no root key file
 # module = "/usr/lib/vendor/libpkcs11.so"
 # token_label = "concord"
@@ -157,8 +162,8 @@ pub struct Topology {
     pub backup: Option<Backup>,
     /// The `[object_store]` section of every node, if any.
     pub object_store: Option<toml::Table>,
-    /// The `[audit]` section of every node, if any. It sets only `archive`.
-    pub audit: Option<toml::Table>,
+    /// See [`Topology::audit_section`]. It sets only `archive`.
+    audit: Option<toml::Table>,
     /// See [`Topology::seal_section`].
     seal: Option<toml::Table>,
     /// The `[seal]` sections of individual regions.
@@ -213,6 +218,11 @@ pub struct Backup {
     pub required: Option<bool>,
     #[serde(skip)]
     is_required_by_default: bool,
+}
+
+/// Whether a `[seal]` section has `provider = "file"` without a path, which chooses the root key file that setup generates.
+fn is_generated_file(section: &toml::Table) -> bool {
+    !section.contains_key("path") && section.get("provider").and_then(toml::Value::as_str) == Some("file")
 }
 
 fn default_data_dir() -> String {
@@ -393,8 +403,14 @@ impl Topology {
     }
 
     /// Returns the `[seal]` section of a region's nodes, or `None` if they use a root key file that `kmsctl
-    /// setup` generates. A witness never gets the shared section, with which it could open the sites' backups.
+    /// setup` generates.
     pub fn seal_section(&self, region: &str) -> Option<&toml::Table> {
+        self.chosen_seal(region)
+            .filter(|section| !is_generated_file(section))
+    }
+
+    /// A witness never gets the shared section, with which it could open the sites' backups.
+    fn chosen_seal(&self, region: &str) -> Option<&toml::Table> {
         if self.is_witness(region) {
             return self.region_seal.get(region);
         }
@@ -406,7 +422,7 @@ impl Topology {
         let sections = [
             ("seal", seal),
             ("object_store", self.object_store.clone()),
-            ("audit", self.audit.clone()),
+            ("audit", self.audit_section().cloned()),
             (
                 "backup",
                 self.backup.as_ref().map(toml::Table::try_from).transpose()?,

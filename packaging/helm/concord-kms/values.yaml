@@ -34,6 +34,9 @@ bootstrap:
   enabled: false
   # The id of the first account, in the region that is to be its home. Quote it.
   account: ""
+  # Whether the Job makes new keys wait for their backup. That needs config.backup to have a url, or a folder with
+  # create_folder: false.
+  requireBackups: true
 
 renewal:
   # Runs a CronJob that renews the nodes' certificates. It needs the CA keys in the Secret RELEASE-renewal, so

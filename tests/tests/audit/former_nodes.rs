@@ -16,7 +16,7 @@ fn trails(cluster: &Cluster) -> anyhow::Result<Vec<Value>> {
 }
 
 fn acknowledge(cluster: &Cluster, node: &str) -> anyhow::Result<String> {
-    cluster.kmsctl(&["audit", "acknowledge-loss", node, "--reason", "INC-7"])
+    cluster.kmsctl(&["audit", "acknowledge-loss", node, "--reason", "INC-7", "--yes"])
 }
 
 /// Exports the trails, and verifies the file with the region's current public key.

@@ -23,7 +23,7 @@ async fn restart_with_level(cluster: &Cluster, node: &NodeName, level: u32) -> a
 }
 
 fn raise(cluster: &Cluster, to: u32) -> anyhow::Result<String> {
-    cluster.kmsctl(&["region", "raise-feature-level", "--to", &to.to_string()])
+    cluster.kmsctl(&["region", "raise-feature-level", "--yes", "--to", &to.to_string()])
 }
 
 /// Tries to raise the level until the refusal has this reason. On a busy machine, another node may fail to
@@ -47,6 +47,9 @@ async fn level_is_raised_on_a_terminal_only_after_confirmation() -> anyhow::Resu
     let node = NodeName::new(REGION, 1);
     let known = status(&cluster, &node).await?.feature_level;
     restart_with_level(&cluster, &node, known + 1).await?;
+    let in_script = cluster.kmsctl(&["region", "raise-feature-level"]).unwrap_err();
+    assert!(in_script.to_string().contains("add --yes"), "{in_script}");
+
     for (flag, response, exit_code, level) in [
         ("", "no", 2, known),
         ("", "yes", 0, known + 1),

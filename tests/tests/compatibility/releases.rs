@@ -241,7 +241,7 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     }
     // Raising the feature level may migrate rows, so everything is checked again afterwards.
     for region in [EAST, WEST] {
-        cluster.kmsctl(&["--context", region, "region", "raise-feature-level"])?;
+        cluster.kmsctl(&["--context", region, "region", "raise-feature-level", "--yes"])?;
         let raised = status(&cluster, &NodeName::new(region, 1)).await?;
         assert_eq!(raised.feature_level, raised.newest_feature_level, "{region}");
         check_contents(&cluster, store, region).await?;

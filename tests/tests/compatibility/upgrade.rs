@@ -179,7 +179,7 @@ async fn raise_feature_level(cluster: &Cluster, key: &str) -> anyhow::Result<()>
     std::fs::write(&file, policy.replace("key-default-1", "mine"))?;
     let file = file.to_string_lossy();
     let put = ["--context", EAST, "policy", "put", key, &file];
-    cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
+    cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level", "--yes"])?;
     cluster.kmsctl(&put)?;
     let policy = cluster.kmsctl(&["--context", EAST, "policy", "get", key])?;
     anyhow::ensure!(policy.contains("mine"), "{policy}");

@@ -41,6 +41,8 @@ async fn region_is_installed_upgraded_repaired_and_restored() -> anyhow::Result<
         log.contains("is bootstrapped\naccount 111122223333 is created"),
         "{log}"
     );
+    site.retry("kmsctl status -o json | grep '\"BackupRequired\": true'")
+        .await?;
     site.run_section("### 5. Create an access key").await?;
     create_key(&site, "alias/orders").await?;
     site.run("echo -n secret | kmsctl encrypt alias/orders --out secret.kms")
@@ -246,7 +248,7 @@ async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
     }
     create_key(&site, "alias/concord-seal").await?;
     site.run(
-        "kmsctl access-keys create 111122223333 sealer --credentials-out seal-credentials && \
+        "kmsctl access-keys create 111122223333 sealer --new-administrator --credentials-out seal-credentials && \
          kubectl -n concord create secret generic seal --from-file seal-credentials \
          --from-file seal-ca.pem=prod/operators/alice/client-ca.pem",
     )

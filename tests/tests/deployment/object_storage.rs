@@ -21,7 +21,8 @@ fn block(heading: &str) -> anyhow::Result<String> {
 fn setup_writes_the_manuals_settings_and_kmsd_rejects_mistakes() -> anyhow::Result<()> {
     let (binaries, mut scratch) = (binaries()?, Scratch::new("object-store-settings")?);
     let (topology, out) = (scratch.path().join("topology.toml"), scratch.path().join("prod"));
-    let regions = "cluster = 'prod'\naccount = '111122223333'\noperators = ['alice']\n[regions.us-east-1]\n1 = 'a.test'\n";
+    let regions = "cluster = 'prod'\naccount = '111122223333'\noperators = ['alice']\nseal.provider = 'file'\n\
+                   [regions.us-east-1]\n1 = 'a.test'\n";
     let settings = block("## Settings")?;
     let set_up = |settings: &str| {
         fs::write(&topology, format!("{regions}{settings}"))?;

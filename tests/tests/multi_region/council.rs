@@ -52,7 +52,7 @@ async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
     let refused = |region: &str, arguments: &[&str]| run(region, arguments).unwrap_err().to_string();
     let all = [THIRD, THERE, HERE];
     assert_eq!(run(HERE, &["status"])?["Resolution"], 0);
-    assert!(refused(HERE, &["dismiss", THERE]).contains("there is no council yet"));
+    assert!(refused(HERE, &["dismiss", THERE, "--yes"]).contains("there is no council yet"));
 
     // Forming the council requires every region.
     let third = NodeName::new(THIRD, 1);
@@ -83,7 +83,7 @@ async fn council_decides_while_a_majority_is_reachable() -> anyhow::Result<()> {
 
     // A majority is enough. The region that was down learns the resolution when it returns.
     cluster.kill(&third)?;
-    let left = run(THERE, &["dismiss", THIRD, "--reason", "INC-4211"])?;
+    let left = run(THERE, &["dismiss", THIRD, "--reason", "INC-4211", "--yes"])?;
     assert_eq!(
         (&left["Reason"], members(&left)),
         (&"INC-4211".into(), vec![THERE, HERE])

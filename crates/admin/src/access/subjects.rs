@@ -43,12 +43,18 @@ pub(super) fn begin_root_key_rotation(_: &v1::BeginRootKeyRotationRequest, _: &S
     )
 }
 
-/// Both forms of the request share a subject, because `kmsctl` can send one after the other.
+/// An approval for an existing user must not allow the creation of an administrator.
 pub(super) fn create_access_key(request: &v1::CreateAccessKeyRequest, _: &State) -> Subject {
-    let user = request.existing_user.as_ref().unwrap_or(&request.principal);
+    let (user, creation) = match &request.existing_user {
+        None => (
+            &request.principal,
+            " A user that does not exist becomes an administrator of the account.",
+        ),
+        Some(user) if request.or_first_user => (user, " An account's first user becomes its administrator."),
+        Some(user) => (user, ""),
+    };
     always(format!(
-        "Create an access key for {user:?}. The requester receives its secret. A user that does not exist \
-         becomes an administrator of the account."
+        "Create an access key for {user:?}. The requester receives its secret.{creation}"
     ))
 }
 
@@ -196,7 +202,12 @@ pub(super) fn adopt_keys(request: &v1::AdoptKeysRequest, _: &State) -> Subject {
 
 pub(super) fn protect_account(request: &v1::ProtectAccountRequest, _: &State) -> Subject {
     let account = &request.account_id;
-    always(if request.off {
+    always(if account == kms_proto::EVERY_ACCOUNT && request.off {
+        "Stop protecting new accounts by default.".to_owned()
+    } else if account == kms_proto::EVERY_ACCOUNT {
+        "Protect every account by default. Whoever holds a stand-in partner's root key obtains their ordinary keys."
+            .to_owned()
+    } else if request.off {
         format!(
             "Stop protecting account {account:?}. The stand-in partners erase their copies of its ordinary keys."
         )

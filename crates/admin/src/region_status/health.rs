@@ -69,12 +69,11 @@ impl AdminCall {
                 .flat_map(|section| state.gaps(&state.without_retired(&section.regions)))
                 .map(|(gap, keys)| (gap.as_str().to_owned(), keys))
                 .collect(),
-            protected_accounts: state
-                .protected_accounts()
-                .map(|row| {
-                    let partners = state.without_retired(&row.partners);
+            protected_accounts: crate::protection::settings(state)
+                .map(|(account, partners)| {
+                    let partners = state.without_retired(partners);
                     (
-                        row.account.to_string(),
+                        account,
                         Vec::from_iter(partners.iter().map(RegionName::as_str)).join(","),
                     )
                 })

@@ -87,6 +87,9 @@ Examples:
         reason: String,
         #[command(flatten)]
         sources: checking::Sources,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
     },
 }
 
@@ -201,7 +204,8 @@ impl AuditCommand {
                 nodes,
                 reason,
                 sources,
-            } => checking::acknowledge_loss(session, sources, nodes, reason).await,
+                yes,
+            } => checking::acknowledge_loss(session, sources, nodes, reason, *yes).await,
             Self::Export { out, sources } => checking::export(session, sources, out).await,
         }
     }

@@ -104,7 +104,7 @@ what the region writes afterwards. Without this command, the region raises the l
         /// Feature level to enable [default: the highest level that all nodes support]
         #[arg(long = "to", value_name = "LEVEL")]
         feature_level: Option<u32>,
-        /// Do not ask for confirmation at a terminal
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },

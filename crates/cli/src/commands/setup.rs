@@ -100,6 +100,7 @@ impl Setup {
         };
 
         let record = Generated::read_or_start(&topology, &paths).map_err(usage)?;
+        topology.check_choices(&record).map_err(usage)?;
         topology.use_defaults_of(&record);
 
         let written = write(&topology, &paths).map_err(usage)?;

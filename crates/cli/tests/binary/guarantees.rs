@@ -379,7 +379,10 @@ fn a_keys_policy_is_shown_and_replaced() {
 #[test]
 fn the_council_is_shown_with_its_members() {
     let (regions, node) = one_node(Behaviour::Serve);
-    let shown = stdout(&regions.kmsctl(&["council", "dismiss", "ap-south-1", "--reason", "gone"], b""));
+    let shown = stdout(&regions.kmsctl(
+        &["council", "dismiss", "ap-south-1", "--reason", "gone", "--yes"],
+        b"",
+    ));
     for text in ["INC-4211", "eu-west-1  1 s ago", "us-east-1  -"] {
         assert!(shown.contains(text), "{shown}");
     }
@@ -473,7 +476,7 @@ fn rolled_back_changes_can_be_reviewed_adopted_and_discarded() {
     assert!(adopted.contains("must repeat themselves"), "{adopted}");
     let sent = node.last_request::<SettleUndoneChangesRequest>("settle_undone_changes");
     assert_eq!((sent.key.as_str(), sent.adopt), ("111122223333/mrk-1", true));
-    regions.kmsctl(&["disaster", "discard", "111122223333/mrk-3"], b"");
+    regions.kmsctl(&["disaster", "discard", "111122223333/mrk-3", "--yes"], b"");
     let sent = node.last_request::<SettleUndoneChangesRequest>("settle_undone_changes");
     assert_eq!((sent.key.as_str(), sent.adopt), ("111122223333/mrk-3", false));
     assert_eq!(

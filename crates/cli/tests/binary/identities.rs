@@ -87,7 +87,7 @@ fn access_key_secret_is_written_only_to_its_destination() {
         "{shown}"
     );
     let request: admin::CreateAccessKeyRequest = node.last_request("create_access_key");
-    assert_eq!(request.principal, "arn:aws:iam::111122223333:user/app");
+    assert_eq!(request.existing_user(), "arn:aws:iam::111122223333:user/app");
     let rest = stdout(&run(&["--secret-out", "secret", "-o", "json"]));
     assert!(
         rest.contains(ACCESS_KEY_ID) && !rest.contains(ACCESS_KEY_SECRET),

@@ -134,7 +134,8 @@ function accountsCard(region) {
     {
       label: "Keys copied to",
       class: "nowrap",
-      cell: ({ AccountId }) => partners[AccountId]?.replaceAll(",", ", ") || "Not protected",
+      cell: ({ AccountId, Unprotected }) =>
+        (partners[AccountId] ?? (Unprotected ? "" : partners["*"]))?.replaceAll(",", ", ") || "Not protected",
     },
     ...IDENTITY_COLUMNS,
     ...(isOperator() ? [{ label: "Actions", class: "actions", cell: accountActions }] : []),

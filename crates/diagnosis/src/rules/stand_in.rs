@@ -66,14 +66,18 @@ fn unprotected(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
         .flat_map(|(_, health)| &health.protected_accounts)
         .find(|(account, partners)| {
             partners.split(',').any(|partner| partner == region.name)
-                && region
-                    .node_health()
-                    .all(|(_, health)| !health.protected_accounts.contains_key(*account))
+                && region.node_health().all(|(_, health)| {
+                    let settings = &health.protected_accounts;
+                    !settings.contains_key(*account) && !settings.contains_key(kms_proto::EVERY_ACCOUNT)
+                })
         });
     let reason = (region
         .node_health()
         .find_map(|(_, health)| health.protection_problem.clone()))
-    .or(missing.map(|(account, _)| format!("only its partners protect account {account}, so run `kmsctl accounts protect {account}` in this region")))?;
+    .or(missing.map(|(account, _)| {
+        let account = kms_text::shell_word(account);
+        format!("only its partners protect account {account}, so run `kmsctl accounts protect {account}` in this region")
+    }))?;
     let summary = format!("Protection is incomplete in {}: {reason}.", region.name);
     let problem = Problem::warning(ProblemKind::ProtectionIncomplete, region, summary)
 .effect("Keys may be unavailable in an outage, or cannot be fully managed.")

@@ -6,8 +6,9 @@ use super::kmip::add_replica;
 use crate::feature_level::{MANAGEMENT_LEVEL, PROTECTED_IMPORTS_LEVEL};
 use crate::limits::KEYS_PER_SETTLEMENT_MAX;
 use crate::model::history::{Dispute, DisputeKind, Edit};
+use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
-use crate::model::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
+use crate::model::protection::{CreateKeyFor, ProtectByDefault, ProtectKeys, ProtectedAccount};
 use crate::model::rows::Region;
 use crate::model::setting::{Setting, Value};
 use crate::multi_region::keys::deletions::{deletion_id, identify_deletion};
@@ -22,19 +23,48 @@ use crate::rules::region::current_region;
 use crate::state::LossStatus;
 use crate::vocabulary::RegionName;
 use crate::{Changes, Command, KmsError, Proposal, Reply, Row, State};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Stores the setting. The leader then applies it to the existing keys.
 pub(crate) fn protect_account(state: &State, command: &ProtectedAccount) -> Outcome {
-    state.check_fence()?;
-    if let Some(partner) = command.partners.iter().find(|partner| !can_hold(state, partner)) {
-        return Err(KmsError::Validation(format!(
-            "cannot copy keys to {partner}: both regions must be paired members of the council, and no witnesses"
-        )));
-    }
+    check_partners(state, &command.partners)?;
     let mut changes = Changes::none();
     changes.put(Row::ProtectedAccount(Arc::new(command.clone())));
     Ok((Reply::Done, changes))
+}
+
+/// Stores the region's default, which the leader then applies to the existing keys.
+pub(crate) fn protect_by_default(state: &State, command: &ProtectByDefault) -> Outcome {
+    check_partners(state, &command.partners)?;
+    let mut region = Region::clone(current_region(state)?);
+    let former = std::mem::replace(&mut region.default_partners, command.partners.clone());
+
+    let mut changes = Changes::none();
+    changes.put(Row::Region(Arc::new(region)));
+
+    // Ending the default must not silently leave the next key of a protected account without a copy.
+    if command.partners.is_empty() {
+        for account in state.accounts() {
+            if account.status != AccountStatus::Deleted && state.is_protected_by_default(account.id) {
+                changes.put(Row::ProtectedAccount(Arc::new(ProtectedAccount {
+                    account: account.id,
+                    partners: former.clone(),
+                })));
+            }
+        }
+    }
+    Ok((Reply::Done, changes))
+}
+
+fn check_partners(state: &State, partners: &BTreeSet<RegionName>) -> Result<(), KmsError> {
+    state.check_fence()?;
+    match partners.iter().find(|partner| !can_hold(state, partner)) {
+        Some(partner) => Err(KmsError::Validation(format!(
+            "cannot copy keys to {partner}: both regions must be paired members of the council, and no witnesses"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Creates a protected key of a region that this site manages. [`keep_protected`] then requests its copies.

@@ -2,7 +2,7 @@
 //! entry that has one of them.
 
 use super::AnyShipment;
-use crate::feature_level::{CANCELLATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL};
+use crate::feature_level::{CANCELLATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL};
 use crate::model::key::Key;
 use crate::model::multi_region::{IdentityRecord, ShipmentBody};
 use crate::model::setting::Setting;
@@ -23,7 +23,10 @@ impl<M> AnyShipment<M> {
                 }
             }
             Self::Identity(shipment) if level < IDENTIFIED_STATUS_LEVEL => match &mut shipment.record {
-                IdentityRecord::Account(record) => record.deactivations.clear(),
+                IdentityRecord::Account(record) => {
+                    record.deactivations.clear();
+                    record.opts_out_of_protection = false;
+                }
                 IdentityRecord::AccessKey(record) => record.deactivations.clear(),
                 IdentityRecord::IamResource(_) => {}
             },
@@ -46,6 +49,12 @@ impl Command {
             Self::AcceptIdentity(shipment) if !shipment.record.deactivations().is_empty() => {
                 Some(IDENTIFIED_STATUS_LEVEL)
             }
+            Self::AcceptIdentity(shipment) => match &shipment.record {
+                IdentityRecord::Account(record) if record.opts_out_of_protection => {
+                    Some(DEFAULT_PROTECTION_LEVEL)
+                }
+                _ => None,
+            },
             Self::SettleDisputes(settle) if settle.setting == Some(Setting::Status) => {
                 Some(IDENTIFIED_STATUS_LEVEL)
             }
@@ -59,6 +68,12 @@ impl Command {
 fn level_of_row(row: &Row) -> Option<u32> {
     match row {
         Row::Key(key) => level_of_key(key),
+        Row::Region(row) if !row.default_partners.is_empty() => Some(DEFAULT_PROTECTION_LEVEL),
+        Row::Account(row) if row.opts_out_of_protection => Some(DEFAULT_PROTECTION_LEVEL),
+        Row::Account(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
+            Some(IDENTIFIED_STATUS_LEVEL)
+        }
+        Row::Tombstone(row) if !row.deleted_by.is_empty() => Some(CANCELLATIONS_LEVEL),
         Row::AccessKey(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
             Some(IDENTIFIED_STATUS_LEVEL)
         }

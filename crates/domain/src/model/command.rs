@@ -19,7 +19,7 @@ use super::last_use::LastUse;
 pub use super::lost_revocations::SettleLostRevocation;
 pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
-pub use super::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
+pub use super::protection::{CreateKeyFor, ProtectByDefault, ProtectKeys, ProtectedAccount};
 pub use super::proxy_store::{
     AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,
 };

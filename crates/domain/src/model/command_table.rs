@@ -114,6 +114,8 @@ macro_rules! every_command {
             1 Keeps NoteKeyUsage(NoteKeyUsage) { usages } by record_key_usage::handle();
             /// Creates an account.
             1 Keeps CreateAccount(CreateAccount) { id, name } by create_account::handle(proposal);
+            /// Creates an account that opts out of protection by default.
+            15 Keeps CreateUnprotectedAccount(CreateAccount) by create_account::unprotected(proposal);
             /// Enables or disables an account.
             1 Edits SetAccountStatus(SetAccountStatus) { id, enabled } by set_account_status::handle();
             /// Deletes an account.
@@ -288,6 +290,8 @@ macro_rules! every_command {
             13 Removes PutRevocationList(Box<PutRevocationList>) { list, replaces } by revocation_lists::put();
             /// Sets the regions that get copies of an account's ordinary keys.
             13 Edits ProtectAccount(ProtectedAccount) by protection::protect_account();
+            /// Sets those regions for the accounts that have no setting of their own.
+            15 Keeps ProtectByDefault(ProtectByDefault) { partners } by protection::protect_by_default();
             /// Converts, copies or releases a batch of such keys.
             13 Edits ProtectKeys(ProtectKeys) { keys } by protection::protect_keys();
             /// CreateKey, for a region that this site manages.

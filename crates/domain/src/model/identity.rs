@@ -28,6 +28,8 @@ pub struct Account {
     pub deactivations: Vec<Edit>,
     /// A lost region's activation that waits for a decision. Only the home region has it.
     pub disputes: Vec<Dispute>,
+    /// Whether the account was created with the wish that no region protects it by default.
+    pub opts_out_of_protection: bool,
 }
 
 /// Whether an account's principals may make requests.

@@ -8,12 +8,20 @@ use crate::vocabulary::{AccountId, AliasName, KeyOrigin, RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Where this region copies an account's ordinary keys. Without such a row, existing copies stay as they are.
+/// Where this region copies an account's ordinary keys. Without such a row, the region's default applies. Without
+/// either, existing copies stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProtectedAccount {
     /// The account.
     pub account: AccountId,
     /// The regions that get copies. It is empty once an operator has turned protection off.
+    pub partners: BTreeSet<RegionName>,
+}
+
+/// Sets where this region copies the ordinary keys of the accounts that have no [`ProtectedAccount`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProtectByDefault {
+    /// The regions that get copies. If it is empty, accounts that are created later are not protected.
     pub partners: BTreeSet<RegionName>,
 }
 

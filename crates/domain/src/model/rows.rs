@@ -119,6 +119,8 @@ pub struct Region {
     pub rollback_reporters: BTreeSet<RegionName>,
     /// The number of the resolution that dismissed this incarnation while it was lost.
     pub dismissed_by: Option<u64>,
+    /// The regions that get copies of the ordinary keys of every account that has no setting of its own.
+    pub default_partners: BTreeSet<RegionName>,
     /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.

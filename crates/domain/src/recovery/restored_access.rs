@@ -62,6 +62,13 @@ struct Candidates<'a> {
 
 impl Candidates<'_> {
     fn row(&mut self, row: &Row) {
+        // Such an account has no row of protection that would be listed below.
+        if let Row::Account(account) = row
+            && self.state.is_protected_by_default(account.id)
+        {
+            self.add("protected accounts", "released", account.id);
+        }
+
         match row {
             // The state does not list certificates, so the region stands for all of them.
             Row::Region(region) => self.add_shared(

@@ -34,7 +34,8 @@ impl State {
         let is_manager = self
             .region()
             .is_some_and(|own| own.name != *region && own.name == *self.manager_of(region));
-        let has_protection = self.protected_accounts().any(|row| !row.partners.is_empty())
+        let has_protection = self.default_partners().is_some()
+            || self.protected_accounts().any(|row| !row.partners.is_empty())
             || self.protected_key_regions().any(|(owner, _)| owner == region);
 
         is_manager && has_protection && self.has_level(MANAGEMENT_LEVEL)

@@ -177,9 +177,28 @@ impl State {
         self.protected_accounts.values().map(AsRef::as_ref)
     }
 
+    /// The partners of the accounts that are protected by default. `None` if this region has no such default.
+    pub fn default_partners(&self) -> Option<&BTreeSet<RegionName>> {
+        let partners = &self.region()?.default_partners;
+        (!partners.is_empty()).then_some(partners)
+    }
+
     /// The regions that get copies of the account's ordinary keys. `None` if protection was never set.
     pub fn partners_of(&self, account: AccountId) -> Option<&BTreeSet<RegionName>> {
+        if self.is_protected_by_default(account) {
+            return self.default_partners();
+        }
         Some(&self.protected_accounts.get(&account)?.partners)
+    }
+
+    /// Whether [`State::default_partners`] applies to the account. It does not while the account's record has not
+    /// arrived, because that may opt out, and a copy cannot be taken out of a partner's backups.
+    pub(crate) fn is_protected_by_default(&self, account: AccountId) -> bool {
+        self.default_partners().is_some()
+            && !self.protected_accounts.contains_key(&account)
+            && self
+                .account(account)
+                .is_some_and(|row| !row.opts_out_of_protection)
     }
 
     /// Whether this region copies the account's ordinary keys to other regions.

@@ -56,6 +56,7 @@ impl State {
                 | Command::CreateKeyStore(_)
                 | Command::CreateProxyStore(_)
                 | Command::CreateAccount(_)
+                | Command::CreateUnprotectedAccount(_)
                 | Command::CreateAccessKey(_)
                 | Command::PutIamResource(_),
             ) => self.check_not_witness(&own.name),

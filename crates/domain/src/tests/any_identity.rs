@@ -66,6 +66,7 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
                 creation_date: Timestamp(creation_date),
                 revision,
                 deactivations: Vec::new(),
+                opts_out_of_protection: false,
             })
         },
     );

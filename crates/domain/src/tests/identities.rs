@@ -109,6 +109,7 @@ fn account_record(status: AccountStatus, revision: u64) -> IdentityRecord<Wrappe
         creation_date: START,
         revision,
         deactivations: Vec::new(),
+        opts_out_of_protection: false,
     })
 }
 

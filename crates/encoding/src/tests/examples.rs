@@ -25,7 +25,7 @@ use kms_domain::model::multi_region::{
     Tombstone,
 };
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
-use kms_domain::model::protection::{ProtectKeys, ProtectedAccount};
+use kms_domain::model::protection::{ProtectByDefault, ProtectKeys, ProtectedAccount};
 use kms_domain::model::protocol_text::StoredReason;
 use kms_domain::model::recovery::{FailoverProgress, Yield};
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
@@ -419,6 +419,11 @@ pub(super) fn proposals() -> Vec<(&'static str, Proposal)> {
         }),
     ));
     commands.push(("protect-account", Command::ProtectAccount(protected_account())));
+    let partners = protected_account().partners;
+    commands.push((
+        "protect-by-default",
+        Command::ProtectByDefault(ProtectByDefault { partners }),
+    ));
     commands.push((
         "protect-keys",
         Command::ProtectKeys(ProtectKeys {
@@ -481,6 +486,7 @@ fn region_row() -> Region {
         fenced: true,
         rollback_reporters: BTreeSet::new(),
         dismissed_by: None,
+        default_partners: BTreeSet::new(),
         as_of: None,
         restored_at: None,
         backup_required: false,

@@ -88,7 +88,7 @@ sampled! {
     CreateAccessKey { id, principal, secret, user, creator }
     EndGrant { key, id }
     SetAccessKeyStatus { id, enabled }
-    AccountRecord { id, name, status, creation_date, revision, deactivations }
+    AccountRecord { id, name, status, creation_date, revision, deactivations, opts_out_of_protection }
     IdentityReceipt { from, from_incarnation, id, revision, outcome }
     SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
@@ -205,7 +205,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 113;
+pub(super) const COMMAND_KINDS: usize = 115;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -308,6 +308,8 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::ReserveKmipChange(_) => 94,
         Command::PutRevocationList(_) => 95,
         Command::ProtectAccount(_) => 96,
+        Command::ProtectByDefault(_) => 113,
+        Command::CreateUnprotectedAccount(_) => 114,
         Command::ProtectKeys(_) => 97,
         Command::CreateKeyFor(_) => 110,
         Command::DeleteAliasOf(_) => 111,
@@ -427,6 +429,8 @@ impl Sample for Command {
             94 => Self::ReserveKmipChange(source.draw()),
             95 => Self::PutRevocationList(source.draw()),
             96 => Self::ProtectAccount(source.draw()),
+            113 => Self::ProtectByDefault(source.draw()),
+            114 => Self::CreateUnprotectedAccount(source.draw()),
             97 => Self::ProtectKeys(source.draw()),
             110 => Self::CreateKeyFor(source.draw()),
             111 => Self::DeleteAliasOf(source.draw()),

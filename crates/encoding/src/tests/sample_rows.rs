@@ -26,7 +26,7 @@ use kms_domain::model::multi_region::{
 };
 use kms_domain::model::peer_aliases::{CopyPeerAliases, PeerAlias};
 use kms_domain::model::peer_blocks::PeerBlock;
-use kms_domain::model::protection::{ProtectKeys, ProtectedAccount, ProtectedSettings};
+use kms_domain::model::protection::{ProtectByDefault, ProtectKeys, ProtectedAccount, ProtectedSettings};
 use kms_domain::model::recovery::{FailoverProgress, Loss, Yield};
 use kms_domain::model::recovery::{RolledBackChanges, RotationSetting, Takeover};
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
@@ -45,6 +45,7 @@ sampled! {
     PutRevocationList { list, replaces }
     ProtectedAccount { account, partners }
     ProtectedSettings { owner, description, deletion, scheduled_by }
+    ProtectByDefault { partners }
     ProtectKeys { keys }
     PeerAlias { region, account, alias, key_id }
     CopyPeerAliases { aliases, removes }
@@ -57,7 +58,7 @@ sampled! {
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, rollback_reporters, dismissed_by, as_of, restored_at,
+        signing_private_wrapped, alias_revision, fenced, rollback_reporters, dismissed_by, default_partners, as_of, restored_at,
         backup_required, covered_index, covered_at, backup_store, settled_histories, is_witness,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }
@@ -91,7 +92,7 @@ sampled! {
     }
     UsedFor { request_sha256, material_id }
     KeyUsageRow { key, operation, at, request_id }
-    Account { id, name, status, creation_date, home, revision, deactivations, disputes }
+    Account { id, name, status, creation_date, home, revision, deactivations, disputes, opts_out_of_protection }
     AccessKey { id, principal, status, creation_date, home, revision, secret, user, creator, deactivations, disputes }
     Creator { principal, access_key }
     IamResource {

@@ -25,7 +25,8 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
 
         let state = shared.region.state();
         let accounts: Vec<_> = state.protected_accounts().cloned().collect();
-        let is_unused = accounts.is_empty() && state.generation() == 0;
+        let default = state.default_partners().cloned();
+        let is_unused = accounts.is_empty() && default.is_none() && state.generation() == 0;
         if !shared.region.leads() || state.check_fence().is_err() || is_unused {
             settled = None;
             continue;
@@ -35,6 +36,8 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
         let may_identify = is_upgraded(&shared, &state);
         let inputs = Some((
             accounts,
+            // The default applies to an account from the moment its record arrives.
+            default.map(|partners| (partners, state.accounts().len())),
             (may_convert, may_identify),
             state.newest_resolution().map(|newest| newest.number),
         ));

@@ -33,9 +33,9 @@ pub(crate) struct StandIn {
     /// Omitted unless it is set, so that the files which were generated without it stay the same.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forward_plaintexts: bool,
-    /// The regions store this setting in their state.
-    #[serde(default, skip_serializing)]
-    protected_accounts: Vec<String>,
+    /// The regions store this setting in their state. Its default depends on the installation.
+    #[serde(skip_serializing)]
+    pub(super) protected_accounts: Option<Vec<String>>,
     /// Those of `regions` that have no site. The nodes know them from the council's resolutions.
     #[serde(default, skip_serializing)]
     retired: Vec<String>,
@@ -197,11 +197,12 @@ impl Topology {
         self.balancer.as_ref().map_or(Ok(()), Balancer::validate)
     }
 
-    /// Returns the accounts whose ordinary keys the stand-in regions copy to each other.
+    /// Returns the accounts whose ordinary keys the stand-in regions copy to each other. `*` stands for every account.
     pub fn protected_accounts(&self) -> &[String] {
         self.stand_in
             .as_ref()
-            .map_or(&[], |section| &section.protected_accounts)
+            .and_then(|section| section.protected_accounts.as_deref())
+            .unwrap_or_default()
     }
 
     /// Returns the regions that have no site, and whose callers the stand-in regions serve.

@@ -1,7 +1,6 @@
 //! Validates the sections that say where backups and the audit archive go.
 
 use super::{Backup, Topology};
-use crate::generated::Generated;
 use anyhow::{Context, bail, ensure};
 use kms_object_store::{Location, Settings};
 use serde::Deserialize;
@@ -13,18 +12,10 @@ struct Audit {
 }
 
 impl Topology {
-    /// Fills in the defaults of `[backup]`, which depend on when the installation was first generated.
-    pub fn use_defaults_of(&mut self, record: &Generated) {
-        let Some(backup) = &mut self.backup else {
-            return;
-        };
-
-        // A folder that a node creates may be on its own disk, so backups there cannot be required.
-        backup.is_required_by_default =
-            record.requires_backups_by_default && backup.create_folder != Some(true);
-        if backup.folder.is_some() && (backup.is_required_by_default || backup.required == Some(true)) {
-            backup.create_folder = Some(false);
-        }
+    /// Returns the nodes' `[audit]` section, unless the topology has none or declines an archive.
+    pub(crate) fn audit_section(&self) -> Option<&toml::Table> {
+        let declined = toml::Table::from_iter([("archive".to_owned(), false.into())]);
+        self.audit.as_ref().filter(|section| **section != declined)
     }
 
     /// Returns whether the operator's own settings give a region another store than `[backup]` names.
@@ -39,7 +30,7 @@ impl Topology {
     /// Checks `[backup]`, `[audit]` and `[object_store]`.
     pub(super) fn check_storage(&self) -> anyhow::Result<()> {
         let backups = self.backup.as_ref().map(Backup::checked_location).transpose()?;
-        let audit = self.audit.clone().map(toml::Table::try_into::<Audit>);
+        let audit = self.audit_section().cloned().map(toml::Table::try_into::<Audit>);
         let archive = audit
             .transpose()
             .context("[audit] is invalid")?

@@ -60,7 +60,7 @@ fn seal_sections_are_validated_and_chosen_by_region() {
     let start = EXAMPLE.find("# [seal").unwrap();
     let (before, sections) = EXAMPLE.split_at(start);
     let sections = format!("\n{sections}\n[regions.eu-west-1]\n1 = \"b\"\n").replace("\n# ", "\n");
-    let text = format!("{before}{sections}");
+    let text = format!("{}{sections}", before.replace("provider = \"file\"", ""));
     let topology = read(&text).unwrap();
     assert!(topology.seal_section("eu-west-1").unwrap().contains_key("hsm"));
     assert!(!topology.seal_section("us-east-1").unwrap().contains_key("hsm"));

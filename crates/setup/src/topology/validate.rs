@@ -1,6 +1,7 @@
 //! Rejects topologies that cannot run, and warns about those that are risky.
 
-use super::{Listener, Node, RegionSection, Topology, host_and_port};
+use super::defaults::EVERY_ACCOUNT;
+use super::{Listener, Node, RegionSection, Topology, host_and_port, is_generated_file};
 use anyhow::Context;
 use kms_seal::SealConfig;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,8 @@ const NODES_PER_REGION_MAX: usize = 16;
 impl Topology {
     pub(super) fn validate(&self) -> anyhow::Result<()> {
         check_name("cluster", &self.cluster, 63)?;
-        for account in self.protected_accounts().iter().chain([&self.account]) {
+        let listed = self.protected_accounts().iter().filter(|id| *id != EVERY_ACCOUNT);
+        for account in listed.chain([&self.account]) {
             anyhow::ensure!(
                 account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit()),
                 "account {account:?} must be 12 digits"
@@ -99,14 +101,14 @@ impl Topology {
 
     fn validate_seals(&self) -> anyhow::Result<()> {
         if let Some(section) = &self.seal {
-            SealConfig::try_from(section.clone())?;
+            check_seals(section)?;
         }
         for (region, section) in &self.region_seal {
             anyhow::ensure!(
                 self.regions.contains_key(region),
                 "region_seal.{region} has no [regions.NAME] section"
             );
-            SealConfig::try_from(section.clone()).with_context(|| format!("in region_seal.{region}"))?;
+            check_seals(section).with_context(|| format!("in region_seal.{region}"))?;
         }
         Ok(())
     }
@@ -122,7 +124,7 @@ impl Topology {
             );
         }
         if !self.region_seal.is_empty() {
-            for region in self.sites().filter(|region| self.seal_section(region).is_none()) {
+            for region in self.sites().filter(|region| self.chosen_seal(region).is_none()) {
                 warnings.push(format!(
                     "unlike other regions, {region} keeps its root key in a plain file. Add [region_seal.{region}]."
                 ));
@@ -176,6 +178,19 @@ impl Topology {
         }
         warnings
     }
+}
+
+fn check_seals(section: &toml::Table) -> anyhow::Result<()> {
+    if is_generated_file(section) {
+        anyhow::ensure!(
+            section.len() == 1,
+            "provider = \"file\" without a path chooses the generated root.key, and must be alone in its section. To \
+             move to other seals, delete that line: the nodes keep the file until you remove its seal"
+        );
+    } else {
+        SealConfig::try_from(section.clone())?;
+    }
+    Ok(())
 }
 
 pub(super) fn check_name(field: &str, name: &str, length_max: usize) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@
 use super::{DAY, Writer};
 use crate::certificates::Subject;
 use crate::files::{private_folder, write_executable, write_private};
-use crate::topology::{Kubernetes, Listener, Node, Topology, merge};
+use crate::topology::{Backup, Kubernetes, Listener, Node, Topology, merge};
 use crate::witness::restrict;
 use anyhow::Context;
 use base64::Engine;
@@ -133,6 +133,11 @@ impl Writer<'_> {
         } else {
             ""
         };
+        let mut bootstrap = json!({ "account": account });
+        // The chart's Job requires backups by default, because an installation can work without `setup apply`.
+        if topology.backup_of(region).and_then(Backup::is_required) == Some(false) {
+            bootstrap["requireBackups"] = false.into();
+        }
         let config = self.shared_config(release)?;
 
         let mut text = "# Written by `kmsctl setup --kubernetes`, which overwrites it. Keep your values in another file.\n"
@@ -147,7 +152,7 @@ impl Writer<'_> {
                 "certificatesIssuedFor",
                 json!(format!("{}/{}", release.section.namespace, release.name)),
             ),
-            ("bootstrap", json!({ "account": account })),
+            ("bootstrap", bootstrap),
         ] {
             writeln!(text, "{key}: {value}")?;
         }

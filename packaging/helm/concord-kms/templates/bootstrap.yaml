@@ -17,6 +17,10 @@ containers:
       {{- with .Values.bootstrap.account }}
       - --first-account={{ . }}
       {{- end }}
+      {{- $backup := .Values.config.backup | default dict }}
+      {{- if and .Values.bootstrap.requireBackups (or $backup.url (not (dig "create_folder" true $backup))) }}
+      - --require-backups
+      {{- end }}
       {{- range $ordinal, $id := .Values.nodeIds }}
       - --member={{ int64 $id }}={{ $.Release.Name }}-{{ $ordinal }}.{{ include "concord.podDomain" $ }}:7103
       {{- end }}

@@ -105,7 +105,8 @@ async fn run(release: Option<&Path>) -> anyhow::Result<()> {
     ensure_no_failures("a protected key", &outage, &applications.take_report())?;
     terraform.assert_empty_plan()?;
 
-    site.run("sed -i /protected_accounts/d topology.toml").await?;
+    site.run("sed -i '/protected_accounts/s/=.*/= []/' topology.toml")
+        .await?;
     assert!(site.apply().await?.contains("stays protected"));
     site.run("sed -i.old /witness/d topology.toml").await?;
     assert!(
@@ -140,7 +141,7 @@ async fn upgrade(site: &mut Site) -> anyhow::Result<()> {
     }
     site.heal().await?;
     for region in ["us-east-1", "eu-west-1"] {
-        site.retry(&format!("kmsctl -c {region} region raise-feature-level"))
+        site.retry(&format!("kmsctl -c {region} region raise-feature-level --yes"))
             .await?;
     }
     site.apply().await.map(drop)

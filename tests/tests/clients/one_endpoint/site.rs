@@ -153,6 +153,8 @@ impl Site {
         if self.protects {
             topology +=
                 "stand_in.protected_accounts = ['111122223333']\nregions.ap-southeast-1.witness = true\n";
+        } else {
+            topology += "stand_in.protected_accounts = []\n";
         }
         if self.forwards {
             topology += "stand_in.forward_plaintexts = true\n";

@@ -78,7 +78,7 @@ async fn run(packed: &Path) -> anyhow::Result<()> {
 }
 
 async fn raise_level(site: &Site, region: &str) -> anyhow::Result<()> {
-    site.retry(&format!("kmsctl -c {region} region raise-feature-level"))
+    site.retry(&format!("kmsctl -c {region} region raise-feature-level --yes"))
         .await
         .map(drop)
 }

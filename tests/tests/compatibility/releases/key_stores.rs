@@ -89,7 +89,7 @@ fn add_own_proxy(cluster: &Cluster) -> anyhow::Result<()> {
 async fn check_at_both_levels(cluster: &Cluster, expected: &Value, origin: &str) -> anyhow::Result<()> {
     cluster.bring_up().await?;
     check(cluster, expected, origin).await?;
-    cluster.kmsctl(&["region", "raise-feature-level"])?;
+    cluster.kmsctl(&["region", "raise-feature-level", "--yes"])?;
     check(cluster, expected, origin).await
 }
 

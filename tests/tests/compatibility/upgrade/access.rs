@@ -99,7 +99,7 @@ impl Access {
     /// Raises the feature level of the other region, now upgraded, and checks the permissions there.
     pub(super) async fn in_both(&self, cluster: &TestCluster, newer: &AwsCredentials) -> anyhow::Result<()> {
         expect(cluster, WEST, newer, DENIED).await?;
-        cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level"])?;
+        cluster.kmsctl(&["--context", WEST, "region", "raise-feature-level", "--yes"])?;
         until("the other region to receive the users", SETTLED, || async {
             // These two results must hold at every moment, so a failure panics instead of being retried.
             expect(cluster, WEST, &self.stays, ALLOWED).await.unwrap();

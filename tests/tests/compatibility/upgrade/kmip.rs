@@ -43,7 +43,7 @@ async fn objects_are_shared_with_the_previous_release_and_survive_an_outage() ->
     current.call(on(&ids[0], Activate, [])).await?;
 
     restart_with_binary(&cluster, &east, &cluster.binaries().kmsd).await?;
-    cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level"])?;
+    cluster.kmsctl(&["--context", EAST, "region", "raise-feature-level", "--yes"])?;
     wait_for_coverage(&cluster).await?;
     current.call(import("150", &register_key(&[3; 32], &[]))).await?;
     cluster.kill(&east)?;

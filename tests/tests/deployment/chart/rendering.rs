@@ -15,6 +15,9 @@ use std::path::{Path, PathBuf};
 
 const SETUP: &str = "setup topology.toml --out prod --kubernetes";
 
+/// The start of values with a backup folder. Two closing braces end them.
+const IN_FOLDER: &str = "backupVolume: {claimName: b}\nconfig: {backup: {folder: /mnt/backups";
+
 /// Every kind of seal, and the other settings whose types a careless conversion to TOML would change.
 const EVERYTHING: &str = r#"
 memory: locked
@@ -52,11 +55,13 @@ async fn run(folder: &Path, program: &Path, arguments: &str) -> anyhow::Result<S
     Ok(programs::run(arguments, &mut command, WITHIN).await?.output)
 }
 
-/// Generates the files of the page's topology, without its backups.
+/// Generates the files of the page's topology, without its backups and its audit archive.
 async fn generate(test: &str) -> anyhow::Result<Scratch> {
     let scratch = Scratch::new(test)?;
     let topology = block(PAGE, "### 1. Generate the files", "toml")?;
-    let topology = topology.replace("[backup]\nfolder = \"/mnt/backups\"\n", "");
+    let topology = topology
+        .replace("[backup]\nfolder = \"/mnt/backups\"\n", "")
+        .replace("archive = \"/mnt/backups\"", "archive = false");
     fs::write(scratch.path().join("topology.toml"), topology)?;
     let printed = run(scratch.path(), &binaries()?.kmsctl, SETUP).await?;
     ensure!(printed.contains("helm install kms-us "), "{printed}");
@@ -143,6 +148,19 @@ async fn rendered_configurations_are_valid() -> anyhow::Result<()> {
             // The nodes and both Jobs have the field.
             ensure!(found.eq([id; 3].into_iter().flatten()), "{values}: {field}");
         }
+    }
+    for (values, is_required) in [
+        (String::new(), false),
+        (in_bucket.clone(), true),
+        (format!("{in_bucket}bootstrap: {{requireBackups: false}}"), false),
+        (format!("{IN_FOLDER}}}}}"), false),
+        (format!("{IN_FOLDER}, create_folder: false}}}}"), true),
+    ] {
+        let rendered = render(folder, &helm, &values, "--set bootstrap.enabled=true").await?;
+        ensure!(
+            rendered.contains("- --require-backups\n") == is_required,
+            "{values}"
+        );
     }
     let closed = "networkPolicy: {clientsFrom: [], regionsFrom: []}";
     let policy = render(folder, &helm, closed, "--show-only templates/networkpolicy.yaml").await?;

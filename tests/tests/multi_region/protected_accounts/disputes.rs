@@ -62,7 +62,7 @@ pub(super) async fn settle_at_successor(sites: &Sites, adopted: &str, repeated: 
 
 /// The policy of `key` is the only dispute left. It has moved back with the key, and `--all` leaves it alone.
 pub(super) async fn discard_after_failback(sites: &Sites, key: &str) -> anyhow::Result<()> {
-    disaster(&sites.cluster, LOST, &["discard", "--all"])?;
+    disaster(&sites.cluster, LOST, &["discard", "--all", "--yes"])?;
     let review = disaster(&sites.cluster, LOST, &["review"])?;
     let dispute = &review["Disputes"][0];
     assert_eq!(dispute["Arn"], key, "{review}");
@@ -73,7 +73,7 @@ pub(super) async fn discard_after_failback(sites: &Sites, key: &str) -> anyhow::
     let shown = viewer.run(&format!("-c {LOST} disaster review"))?;
     assert!(shown.contains(key) && !shown.contains("Late"), "{shown}");
 
-    let settled = disaster(&sites.cluster, LOST, &["discard", "--all-disputes"])?;
+    let settled = disaster(&sites.cluster, LOST, &["discard", "--all-disputes", "--yes"])?;
     assert_eq!(settled, json!({"Settled": [key], "Disputes": []}));
     Ok(())
 }
@@ -138,6 +138,6 @@ pub(super) async fn settle_user(sites: &Sites) -> anyhow::Result<()> {
     expect_decision(sites, "ListKeys", "allowed").await?;
     expect_decision(sites, "ListAliases", "explicitDeny").await?;
 
-    disaster(&sites.cluster, SUCCESSOR, &["discard", &user_arn()])?;
+    disaster(&sites.cluster, SUCCESSOR, &["discard", &user_arn(), "--yes"])?;
     expect_decision(sites, "ListAliases", "allowed").await
 }

@@ -288,7 +288,7 @@ async fn access_key_that_a_lost_site_enabled_waits_for_an_operator() -> anyhow::
     let client = AwsClient::new(&sites.cluster, SUCCESSOR, 0)?;
     let outcomes = [
         ("adopt", "AccessDeniedException"),
-        ("discard", "UnrecognizedClientException"),
+        ("discard --yes", "UnrecognizedClientException"),
     ];
     for (caller, (decision, expected)) in callers.iter().zip(outcomes) {
         let refused = client.kms(caller, "ListKeys", &json!({})).await?;

@@ -46,6 +46,7 @@ async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
         "create",
         "111122223333",
         "app",
+        "--new-administrator",
         "--secret-out",
         "-",
     ])?;

@@ -160,8 +160,9 @@ async fn install_by_hand(hosts: &Hosts) -> anyhow::Result<()> {
     hosts.follow(&page, "### 2. Generate the files").await?;
 
     let start = block(&page, "### 3. Copy the files and start the nodes", "console")?.replace("# ", "");
-    let on_node =
-        format!("set -e; cd /mnt; apt install ./concord-kms_*.deb; install -d -o kmsd backups\n{start}");
+    let on_node = format!(
+        "set -e; cd /mnt; apt install ./concord-kms_*.deb; install -d -o kmsd backups audit\n{start}"
+    );
     hosts
         .run("cp -R concord-kms_*.deb prod/us-east-1/node-1 storage")
         .await?;

@@ -30,6 +30,7 @@ const HARDWARE_WITH_TPM: Hardware = Hardware {
 
 /// A production region of one node, which therefore has to lock its memory.
 const TOPOLOGY: &str = "cluster = 'prod'\naccount = '111122223333'\noperators = ['alice']\n\
+                        seal.provider = 'file'\naudit.archive = false\n\
                         [regions.us-east-1]\n1 = 'localhost'\n";
 const KMSCTL: &str = "kmsctl --config prod/operators/alice/kmsctl.toml --timeout 60s";
 
@@ -113,7 +114,8 @@ async fn add_seal(guest: &mut Guest, heading: &str) -> anyhow::Result<()> {
 
     let section = fenced_blocks(SEALS, heading)?.remove(1).1;
     let install = format!(
-        "echo '{section}' >> topology.toml
+        "sed -i /^seal.provider/d topology.toml
+        echo '{section}' >> topology.toml
         kmsctl setup topology.toml --out prod
         cp prod/us-east-1/node-1/*.toml /etc/concord"
     );

@@ -1,5 +1,6 @@
 //! Changes the topology of a running installation.
 
+mod defaults;
 mod fields;
 mod growth;
 mod site;
@@ -124,6 +125,8 @@ async fn folders_of_earlier_releases_work_and_keep_their_defaults() -> anyhow::R
 
         // Only a new production installation requires backups by default, also in later runs.
         site.edit("mode = 'production'\nbackup.folder = 'HERE/backups'")?;
+        site.run(SETUP).await?;
+        site.edit("seal.provider = 'file'\naudit.archive = false")?;
         for (out, is_new) in [("prod", false), ("new", true), ("new", true)] {
             let script = format!(
                 "kmsctl setup topology.toml --out {out}

@@ -30,6 +30,7 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
     let folder = scratch.path().to_owned();
     let backups = folder.join("backups");
     std::fs::create_dir(&backups)?;
+    std::fs::create_dir(folder.join("audit"))?;
     let mut nodes = Nodes::default();
     let mut topology = "mode = \"development\"\ndata_dir = \"data\"\n".to_owned();
     let (mut port, mut exports, mut output, mut commands) = (ports.base(), String::new(), String::new(), 0);
@@ -45,10 +46,7 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
         match language {
             "toml" => {
                 assert!(commands <= 4, "three regions took {commands} commands");
-                for line in text
-                    .replace("/mnt/backups", &backups.display().to_string())
-                    .lines()
-                {
+                for line in text.replace("/mnt", &folder.display().to_string()).lines() {
                     if line.starts_with("1 = ") {
                         port += 10;
                         topology += &format!("1 = \"localhost:{port}\"\n");

@@ -37,7 +37,7 @@ const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
 const YEAR_S: u32 = 365 * 86_400;
 
 const BOB_CREATES_A_KEY: &str = "kmsctl --config prod/operators/bob/kmsctl.toml \
-    access-keys create 111122223333 personal --credentials-out personal";
+    access-keys create 111122223333 personal --new-administrator --credentials-out personal";
 const INSTALL: &str =
     "for node in prod/*/node-*; do cp -R $node/tls $node/kmsd.toml machines/${node#prod/}; done";
 const ALL_CERTIFICATES: &str = "prod/*/node-*/tls/{client,admin,raft,replication}.pem \

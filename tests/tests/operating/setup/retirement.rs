@@ -61,7 +61,6 @@ impl Installation {
             endpoints.us-east-1 = {{ host = 'localhost', port = {}, grpc_port = {} }}
             balancer = {{ networks = ['127.0.0.2/32'], source = '127.0.0.2' }}
             stand_in.regions = ['us-east-1', 'eu-west-1']
-            stand_in.protected_accounts = ['111122223333']
             regions.eu-west-1.1 = '127.0.0.1:{}'
             {fields}",
             base + 1,
@@ -198,6 +197,10 @@ async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<(
         refused.contains("1 key would be lost") && refused.contains(imported),
         "{refused}"
     );
+
+    let unconfirmed = installation.refusal(&format!("{command} --accept-loss")).await?;
+    ensure!(unconfirmed.contains("add --yes"), "{unconfirmed}");
+    let command = format!("{command} --yes");
 
     // `command` bypasses the function that fetches the approvals.
     let unapproved = installation

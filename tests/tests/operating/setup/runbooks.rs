@@ -79,7 +79,9 @@ impl Site {
                 "toml" => self.write_topology(&format!("{kept}{text}"))?,
                 "console" if text.contains("systemctl enable") => self.start_nodes()?,
                 // There is no terminal on which to confirm.
-                "sh" if text.trim() == APPLY => output = self.run(&format!("{APPLY} --yes")).await?,
+                "sh" if text.trim() == APPLY || text.contains("acknowledge-loss") => {
+                    output = self.run(&format!("{} --yes", text.trim())).await?;
+                }
                 "sh" if block.is_repeated => output = self.retry(text).await?,
                 "sh" => output = self.run(text).await?,
                 "text" => {

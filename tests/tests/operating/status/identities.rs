@@ -18,6 +18,7 @@ async fn create_and_delete_accounts(cluster: &Cluster, numbers: Range<usize>) ->
         let (mut admin, account_id) = (admin.clone(), format!("9{:011}", numbers.start + offset));
         async move {
             let account = CreateAccountRequest {
+                unprotected: false,
                 name: format!("account-{account_id}"),
                 account_id: account_id.clone(),
             };

@@ -104,6 +104,7 @@ async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Resul
         "council",
         "dismiss",
         LOST,
+        "--yes",
         "--break-glass",
     ];
     become_operator(&cluster, "operator")?;

@@ -90,6 +90,7 @@ async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyh
                     LOST,
                     "--reason",
                     "gone",
+                    "--yes",
                 ];
                 let silent = silence(&cluster, SUCCESSOR, LOST)?;
                 anyhow::ensure!(silent > Some(5_000), "{silent:?}");

@@ -130,7 +130,7 @@ async fn give_back_fails_and_names_a_key_that_stays() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> {
+async fn dismissal_needs_confirmation_also_in_a_script() -> anyhow::Result<()> {
     if Command::new("script").arg("--version").output().is_err() {
         skipped("confirmation on a terminal", "it needs script(1)");
         return Ok(());
@@ -176,8 +176,14 @@ async fn dismiss_asks_on_a_terminal_and_not_in_a_script() -> anyhow::Result<()> 
         })
         .await?;
     }
-    cluster.kmsctl(&["--context", SUCCESSOR, "council", "dismiss", THIRD])?;
-    assert!(!is_member()?);
+
+    // A script gets no further than a terminal on which nobody confirms.
+    for line in [dismiss.as_str(), "disaster discard --all"] {
+        let line = format!("--context {SUCCESSOR} {line}");
+        let refused = cluster.kmsctl(&Vec::from_iter(line.split(' '))).unwrap_err();
+        assert!(refused.to_string().contains("add --yes"), "{refused}");
+    }
+    assert!(is_member()?);
     cluster.passed();
     Ok(())
 }

@@ -57,7 +57,9 @@ async fn approval_binds_two_people_subject_region_and_time() -> anyhow::Result<(
     let bob = Person::new(&cluster, "operator", "bob")?;
     let auditor = Person::new(&cluster, "auditor", "audrey")?;
     let create = |region: &str, user: &str, options: &str| {
-        format!("-c {region} access-keys create {ACCOUNT} {user} --secret-out - {options}")
+        format!(
+            "-c {region} access-keys create {ACCOUNT} {user} --new-administrator --secret-out - {options}"
+        )
     };
 
     // Until the installation opts in, one operator is enough.

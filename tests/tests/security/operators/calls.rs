@@ -286,6 +286,8 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         AddProxyCredential: AddProxyCredentialRequest { store: "aws".into() };
         CreateAccessKey: CreateAccessKeyRequest { existing_user: Some("a".into()) };
         CreateAccessKey: CreateAccessKeyRequest { existing_user: Some("A".into()) };
+        CreateAccessKey: CreateAccessKeyRequest { existing_user: Some("A".into()), or_first_user: true };
+        CreateAccessKey: CreateAccessKeyRequest { principal: "A".into() };
         CreateSeal: CreateSealRequest { passphrase: Some(PASSPHRASE.into()) };
         CreateSeal: CreateSealRequest { share_count: Some(3), threshold: Some(2) };
         DeleteAccount: DeleteAccountRequest {};
@@ -309,6 +311,7 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         ReplicateKmipObject: ReplicateKmipObjectRequest { region: US.into() };
         AdoptBackupStore: AdoptBackupStoreRequest { take_over: true };
         ProtectAccount: ProtectAccountRequest {};
+        ProtectAccount: ProtectAccountRequest { account_id: "*".into() };
         AdoptKeys: AdoptKeysRequest {};
         AdoptKeys: AdoptKeysRequest { keys: vec![Default::default()] };
         RequireBackup: RequireBackupRequest { required: false };

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::accounts::with_regions;
 use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
-use crate::confirm::{confirm, is_interactive};
+use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::floor::require_floor;
@@ -59,11 +59,11 @@ pub(crate) enum AccessKeysCommand {
 /// Arguments of `kmsctl access-keys create`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run this in the account's home region. A user that does not exist is created as an administrator of the
-account. On a terminal, the command asks first.
+Run this in the account's home region. The user must exist, unless you pass --new-administrator or the
+account has no user yet. A user that the command creates administers the account.
 
 Examples:
-  kmsctl access-keys create 111122223333 app --existing-user --secret-out app.secret
+  kmsctl access-keys create 111122223333 app --secret-out app.secret
   kmsctl access-keys create 111122223333 app --credentials-out ~/.aws/credentials --profile concord")]
 pub(crate) struct Create {
     /// 12-digit ID of an account that was created with `kmsctl accounts create`
@@ -79,12 +79,15 @@ pub(crate) struct Create {
     /// Name of the profile to add to the credentials file [default: default]
     #[arg(long, value_name = "NAME", conflicts_with = "secret_out")]
     profile: Option<ProfileName>,
-    /// Fail if the user does not exist, instead of creating an administrator
+    /// If the user does not exist, create it as an administrator of the account
     #[arg(long)]
+    new_administrator: bool,
+    /// Fail if the user does not exist, even if it would be the account's first
+    #[arg(long, conflicts_with = "new_administrator")]
     existing_user: bool,
-    /// Do not ask for confirmation before creating an administrator
-    #[arg(long, short)]
-    yes: bool,
+    /// Has no effect, because the command asks nothing
+    #[arg(long = "yes", short = 'y', hide = true)]
+    _yes: bool,
 }
 
 const PAGE_KEYS_MAX: i32 = 1_000;
@@ -165,36 +168,37 @@ impl Create {
         })
     }
 
-    /// Creates the access key. On a terminal, a first request that cannot create a user shows whether to ask.
     async fn create(&self, session: &Session) -> Result<CreateAccessKeyResponse, Failure> {
         let connection = session.admin(TIMEOUT)?;
         let principal = format!("arn:aws:iam::{}:user/{}", self.account_id, self.user);
-        if self.existing_user || is_interactive(self.yes) {
-            require_floor(&connection).await?;
+        if self.new_administrator {
             let request = CreateAccessKeyRequest {
-                principal: String::new(),
-                existing_user: Some(principal.clone()),
+                principal,
+                ..Default::default()
             };
-            let failure = match connection.call(request).await {
-                Ok(response) => return Ok(response),
-                Err(
-                    failure @ Failure::Service {
-                        code: Code::NotFound, ..
-                    },
-                ) => failure,
-                Err(failure) => return Err(failure),
-            };
-            if self.existing_user {
-                return Err(failure);
-            }
-            let warning = "A user that does not exist will be created as an administrator of the account.";
-            confirm(&format!("{failure}\n{warning}"), false)?;
+            return connection.call(request).await;
         }
+
+        require_floor(&connection).await?;
         let request = CreateAccessKeyRequest {
-            principal,
-            existing_user: None,
+            principal: String::new(),
+            existing_user: Some(principal),
+            or_first_user: !self.existing_user,
         };
-        connection.call(request).await
+        let result = connection.call(request).await;
+        if matches!(
+            result,
+            Err(Failure::Service {
+                code: Code::NotFound,
+                ..
+            })
+        ) {
+            output::print_stderr(
+                "Check the names. To create the user, run `kmsctl iam CreateUser` first, or pass --new-administrator \
+                 if it is to administer the account.",
+            );
+        }
+        result
     }
 
     fn credentials_file(&self) -> Result<Option<ProfilesFile>, Failure> {

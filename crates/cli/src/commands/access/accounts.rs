@@ -1,6 +1,7 @@
 //! `kmsctl accounts`: creates, lists, disables, enables, protects and deletes accounts.
 
 use clap::Subcommand;
+use kms_proto::EVERY_ACCOUNT;
 use kms_proto::admin::v1::{
     Account, CreateAccountRequest, DeleteAccountRequest, ListAccountsRequest, ProtectAccountRequest,
     SetAccountStatusRequest,
@@ -27,6 +28,10 @@ Example:
         /// Display name of the account
         #[arg(long)]
         name: String,
+        /// Never copy the account's ordinary keys to stand-in partners by default. A copy that was made stays in
+        /// the partner's backups
+        #[arg(long)]
+        unprotected: bool,
     },
     /// List the accounts of all regions
     List {
@@ -45,12 +50,12 @@ Example:
     },
     /// Copy this region's ordinary keys of an account to its stand-in partners, now and in future
     Protect {
-        /// 12-digit account ID
+        /// 12-digit account ID, or '*' to protect every account by default
         account_id: String,
     },
     /// Stop protecting an account in this region, and have the partners erase their copies
     Unprotect {
-        /// 12-digit account ID
+        /// 12-digit account ID, or '*' to end the default; existing accounts then stay protected
         account_id: String,
         /// Do not ask for confirmation
         #[arg(long, short)]
@@ -86,7 +91,11 @@ const LINES: &[Column] = &[
 impl AccountsCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::Create { account_id, name } => create(session, account_id, name).await,
+            Self::Create {
+                account_id,
+                name,
+                unprotected,
+            } => create(session, account_id, name, *unprotected).await,
             Self::List { page } => list(session, page).await,
             Self::Enable { account_id } => show(session, Some(set_status(session, account_id, true).await?)),
             Self::Disable { account_id } => {
@@ -94,8 +103,13 @@ impl AccountsCommand {
             }
             Self::Protect { account_id } => protect(session, account_id, false).await,
             Self::Unprotect { account_id, yes } => {
+                let whose = if account_id == EVERY_ACCOUNT {
+                    "new accounts".to_owned()
+                } else {
+                    format!("account {account_id}")
+                };
                 confirm(
-                    &format!("The ordinary keys of account {account_id} will no longer survive this region."),
+                    &format!("The ordinary keys of {whose} will no longer survive this region."),
                     *yes,
                 )?;
                 protect(session, account_id, true).await
@@ -105,12 +119,26 @@ impl AccountsCommand {
     }
 }
 
-async fn create(session: &Session, account_id: &str, name: &str) -> Result<(), Failure> {
+async fn create(session: &Session, account_id: &str, name: &str, unprotected: bool) -> Result<(), Failure> {
     let request = CreateAccountRequest {
         account_id: account_id.to_owned(),
         name: name.to_owned(),
+        unprotected,
     };
     let response = session.admin(TIMEOUT)?.call(request).await?;
+
+    // A node ignores a field that it does not know.
+    if unprotected
+        && response
+            .account
+            .as_ref()
+            .is_some_and(|account| !account.unprotected())
+    {
+        return Err(Failure::PartlyDone(format!(
+            "account {account_id} was created, but the node is too old to record --unprotected. Run `kmsctl accounts \
+             unprotect {account_id}` in each site"
+        )));
+    }
     show(session, response.account)
 }
 
@@ -152,9 +180,12 @@ async fn protect(session: &Session, account_id: &str, off: bool) -> Result<(), F
     };
     let response = session.admin(TIMEOUT)?.call(request).await?;
     output::print(session.format(), &message::of(&response), || {
-        if off {
-            "The partners are erasing their copies. Remove the account from protected_accounts in the topology, \
-             or `kmsctl setup apply` protects it again.".to_owned()
+        if off && account_id == EVERY_ACCOUNT {
+            "New accounts are no longer protected, and existing ones stay protected. List those in protected_accounts \
+             in the topology, or `kmsctl setup apply` restores the default.".to_owned()
+        } else if off {
+            "The partners are erasing their copies. If protected_accounts in the topology lists the account's ID, \
+             remove it there, or `kmsctl setup apply` protects it again.".to_owned()
         } else {
             format!(
                 "The keys are being copied to {}. `kmsctl status` shows the progress.",
@@ -222,6 +253,7 @@ mod tests {
             }),
             home_region: "us-east-1".to_owned(),
             revision: 3,
+            unprotected: None,
             unacknowledged_by: vec![
                 UnacknowledgedRegion {
                     region: "ap-southeast-1".to_owned(),

@@ -16,6 +16,7 @@ use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
 use serde_json::{Value, json};
 
 use super::{ANSWER_BYTES_MAX, TIMEOUT};
+use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Column, Format};
@@ -81,6 +82,7 @@ pub(super) async fn acknowledge_loss(
     sources: &Sources,
     nodes: &[u64],
     reason: &str,
+    yes: bool,
 ) -> Result<(), Failure> {
     let report = check_trails(session, sources, &mut |_| Ok(())).await?;
     for node in nodes {
@@ -100,6 +102,11 @@ pub(super) async fn acknowledge_loss(
             )));
         }
     }
+    confirm(
+        "The loss is recorded permanently, and `kmsctl audit verify` will no longer fail because of it.",
+        yes,
+    )?;
+
     let connection = session.admin(TIMEOUT)?;
     let mut unapproved = Vec::new();
     for node in nodes {

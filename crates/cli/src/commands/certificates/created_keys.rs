@@ -52,6 +52,8 @@ pub(super) struct CreatedKeys {
     unlisted: BTreeMap<String, String>,
     /// The errors of the deactivation. `None` unless it was attempted.
     errors: Option<Vec<String>>,
+    /// Whether the operator has chosen to leave the keys active.
+    are_kept: bool,
 }
 
 impl CreatedKeys {
@@ -100,7 +102,7 @@ impl CreatedKeys {
     }
 
     /// Shows the keys, if there are any, and returns whether the operator wants them deactivated.
-    pub(super) fn offer_deactivation(&self) -> Result<bool, Failure> {
+    pub(super) fn offer_deactivation(&mut self) -> Result<bool, Failure> {
         if self.keys.is_empty() {
             return Ok(false);
         }
@@ -112,9 +114,17 @@ impl CreatedKeys {
         );
         match confirm(&question, false) {
             Ok(()) => Ok(true),
-            Err(Failure::NotConfirmed) => Ok(false),
+            Err(Failure::NotConfirmed) => {
+                self.keep();
+                Ok(false)
+            }
             Err(failure) => Err(failure),
         }
+    }
+
+    /// Records that the operator wants the keys to stay active.
+    pub(super) const fn keep(&mut self) {
+        self.are_kept = true;
     }
 
     /// Deactivates each key in its home region, which never needs an approval.
@@ -148,10 +158,17 @@ impl CreatedKeys {
         Ok(())
     }
 
-    /// Fails if the operator chose to deactivate the keys, and some may still be active.
-    pub(super) fn check_deactivated(&self) -> Result<(), Failure> {
-        let Some(errors) = &self.errors else {
+    /// Fails if some of the keys may still be active, unless the operator has chosen that.
+    pub(super) fn check_settled(&self) -> Result<(), Failure> {
+        if self.are_kept || (self.keys.is_empty() && self.unlisted.is_empty()) {
             return Ok(());
+        }
+        let Some(errors) = &self.errors else {
+            return Err(Failure::PartlyDone(
+                "the certificates are revoked, but access keys that these people created may still be active. Repeat \
+                 the command with --deactivate-access-keys or --keep-access-keys"
+                    .to_owned(),
+            ));
         };
 
         let mut causes = errors.clone();

@@ -52,7 +52,8 @@ const UPDATE_TOPOLOGY: &str = "Remove a holder who is leaving from the topology 
 #[command(after_help = "\
 The command needs the CAs' keys, but no root key, operator's key, quorum or restart. It names the nodes that it has missed.
 Unless --offline is given, it fails if no node confirms the revocation, or if it must hold back that of a running node.
-For a person, it lists the active access keys that they created, and on a terminal it offers to deactivate them.
+For a person, it then lists the active access keys that they created, and on a terminal it offers to deactivate them.
+Otherwise, if there may be such keys, it exits with status 5 unless you pass --deactivate-access-keys or --keep-access-keys.
 Without a HOLDER, it merges and sends the existing lists, and fails if it misses a node.")]
 pub(crate) struct Revoke {
     #[command(flatten)]
@@ -70,7 +71,10 @@ pub(crate) struct Revoke {
     /// Also deactivate the access keys that these people created, and any created with those keys
     #[arg(long, requires = "holders", conflicts_with = "offline")]
     deactivate_access_keys: bool,
-    /// Do not ask for confirmation; this alone deactivates no access key
+    /// Leave the access keys that these people created active
+    #[arg(long, requires = "holders", conflicts_with = "deactivate_access_keys")]
+    keep_access_keys: bool,
+    /// Do not ask for confirmation; this decides nothing about access keys
     #[arg(long, short, requires = "holders")]
     yes: bool,
 }
@@ -202,7 +206,14 @@ impl Revoke {
         }
 
         outcome?;
-        keys.check_deactivated()
+        if self.offline && !people.is_empty() && !self.keep_access_keys {
+            return Err(Failure::PartlyDone(
+                "the lists are written, but the access keys that these people created stay active. Repeat the command \
+                 without --offline, or accept that with --keep-access-keys"
+                    .to_owned(),
+            ));
+        }
+        keys.check_settled()
     }
 
     /// Finds the access keys that `people` created, and deactivates them if the operator chooses to.
@@ -219,11 +230,9 @@ impl Revoke {
         let timeout = options.timeout.unwrap_or(TIMEOUT);
         let mut keys = CreatedKeys::find(signer, people, timeout).await?;
 
-        let mut is_chosen = self.deactivate_access_keys;
-        if !is_chosen && is_interactive(self.yes) {
-            is_chosen = keys.offer_deactivation()?;
-        }
-        if is_chosen {
+        if self.keep_access_keys {
+            keys.keep();
+        } else if self.deactivate_access_keys || (is_interactive(self.yes) && keys.offer_deactivation()?) {
             keys.deactivate(signer, timeout).await?;
         }
         Ok(keys)

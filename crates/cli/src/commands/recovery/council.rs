@@ -7,7 +7,7 @@ use kms_proto::admin::v1::{
 use serde_json::{Value, json};
 
 use super::refound::Refound;
-use crate::confirm::{confirm, is_interactive};
+use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
@@ -44,7 +44,7 @@ pub(crate) enum CouncilCommand {
         /// After a failover, dismiss a running site although keys exist only there
         #[arg(long, conflicts_with = "break_glass")]
         accept_loss: bool,
-        /// Do not ask for confirmation (it is never asked for without a terminal)
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
@@ -105,7 +105,7 @@ impl CouncilCommand {
                 yes,
             } => {
                 // A request for an approval changes nothing.
-                if is_interactive(*yes) && break_glass.as_deref() != Some("") {
+                if !*yes && break_glass.as_deref() != Some("") {
                     let council = get_council(&connection).await?;
                     confirm(&dismissal_warning(council, region, break_glass.is_some()), false)?;
                 }

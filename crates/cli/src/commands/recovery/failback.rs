@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{disputes, restored_access};
 use crate::commands::multi_region::replication::REFUSED;
-use crate::confirm::{confirm, is_interactive};
+use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::floor::require_floor;
@@ -68,7 +68,7 @@ impl KeySelection {
 pub(crate) struct Discard {
     #[command(flatten)]
     selection: KeySelection,
-    /// Do not ask for confirmation (there is no prompt without a terminal)
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }
@@ -254,9 +254,7 @@ impl Discard {
         } else {
             DISCARD_WARNING
         };
-        if is_interactive(self.yes) {
-            confirm(warning, false)?;
-        }
+        confirm(warning, self.yes)?;
         settle(session, &self.selection, false).await
     }
 }

@@ -7,7 +7,7 @@ use kms_proto::admin::v1::{ListLostRevocationsRequest, SettleLostRevocationsRequ
 use kms_text::count;
 use serde_json::Value;
 
-use crate::confirm::{confirm, is_interactive};
+use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
@@ -41,7 +41,7 @@ Exits with status 5 if some items cannot be applied. They stay listed, with a no
     Discard {
         #[command(flatten)]
         selection: Selection,
-        /// Do not ask for confirmation (there is no prompt without a terminal)
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
@@ -72,12 +72,10 @@ impl RevocationsCommand {
             }
             Self::Apply(selection) => selection.settle(session, true).await,
             Self::Discard { selection, yes } => {
-                if is_interactive(*yes) {
-                    confirm(
-                        "The revocations will be discarded, and callers keep the access that was revoked.",
-                        false,
-                    )?;
-                }
+                confirm(
+                    "The revocations will be discarded, and callers keep the access that was revoked.",
+                    *yes,
+                )?;
                 selection.settle(session, false).await
             }
         }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::{BootstrapRequest, BootstrapResponse, NodeAddress};
+use kms_proto::admin::v1::{BootstrapRequest, BootstrapResponse, NodeAddress, RequireBackupRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
@@ -47,6 +47,9 @@ pub(crate) struct Bootstrap {
     /// With --if-needed: also create this account, unless it exists. This region becomes its home
     #[arg(long, value_name = "ACCOUNT_ID", value_parser = account_id, requires = "if_needed")]
     first_account: Option<String>,
+    /// With --if-needed: also make new keys wait for the backup store, before the account is created
+    #[arg(long, requires = "if_needed")]
+    require_backups: bool,
 }
 
 /// What `--if-needed` has done so far.
@@ -151,6 +154,13 @@ impl Bootstrap {
                 (response.cluster, response.incarnation)
             }
         };
+        if self.require_backups {
+            let request = RequireBackupRequest { required: true };
+            session
+                .admin(LONG_TIMEOUT)?
+                .call_with(Repeat::Unsafe, request)
+                .await?;
+        }
         if let Some(id) = &self.first_account {
             let admin = session.admin(TIMEOUT)?;
             if find_account(&admin, id).await?.is_none() {

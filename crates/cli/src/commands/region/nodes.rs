@@ -13,7 +13,7 @@ use tonic::Code;
 use super::LONG_TIMEOUT;
 use super::{narrow, status};
 use crate::commands::audit::{self, copying::TrailCopy};
-use crate::confirm::{confirm, is_interactive};
+use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
@@ -99,7 +99,7 @@ pub(super) async fn raise_feature_level(
 ) -> Result<(), Failure> {
     confirm(
         "After this, the region's nodes cannot return to an older release.",
-        !is_interactive(yes),
+        yes,
     )?;
     let request = RaiseFeatureLevelRequest { feature_level };
     // The call is idempotent: raising to the current level changes nothing.

@@ -200,7 +200,7 @@ async fn create_access_key(
     files.mark_pending()?;
     let request = CreateAccessKeyRequest {
         principal: principal(installation),
-        existing_user: None,
+        ..Default::default()
     };
     let attempt = async || {
         delete_unsaved_keys(installation, admin, None).await?;
@@ -305,6 +305,7 @@ pub(in crate::commands) async fn create_account(
     let request = CreateAccountRequest {
         account_id: id.to_owned(),
         name: cluster.chars().take(ACCOUNT_NAME_CHARS_MAX).collect(),
+        unprotected: false,
     };
     let response = admin.call(request).await?;
     response.account.ok_or(Failure::Incomplete("Account"))

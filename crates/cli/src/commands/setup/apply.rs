@@ -28,7 +28,7 @@ The command does only what is missing, and is safe to interrupt and to run again
 PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
 
 It asks before it adds, moves or removes nodes of an existing region, or stops requiring backups. Without a
-terminal or --yes, it only warns. It retires a site that has left PLAN only if --retire names it
+terminal or --yes, it only warns. It retires a site that has left PLAN only if --retire names it, and you confirm
 (docs/runbooks/retire-site.md).
 
 It ends with the steps that remain, such as restarting a node (docs/operations/changes.md). It then exits with
@@ -49,7 +49,7 @@ pub(super) struct Apply {
     /// How long to wait for the nodes, and for each later step
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse::duration)]
     wait: Duration,
-    /// Change the nodes of a region, or stop requiring backups, without asking for confirmation
+    /// Change the nodes of a region, stop requiring backups, or retire a site, without asking for confirmation
     #[arg(long, short)]
     yes: bool,
     /// Wait until every member serves, list the differences from the topology, and change nothing
@@ -158,7 +158,7 @@ async fn run_steps(
 
     let mut all = survey::survey(installation).await?;
     guards::check(installation, &all)?;
-    if Box::pin(retirement.run(installation, &all, report)).await? {
+    if Box::pin(retirement.run(installation, &all, yes, report)).await? {
         all = survey::survey(installation).await?;
     }
     Box::pin(retirement::list_unlisted(installation, &all, report)).await;

@@ -19,6 +19,7 @@ use super::report::{Report, Step};
 use super::survey::Region;
 use crate::commands::approve;
 use crate::commands::recovery::failover::{PROMOTION_TIMEOUT, fail_over};
+use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
@@ -61,6 +62,7 @@ impl Retirement {
         &self,
         installation: &Installation,
         regions: &[Region],
+        yes: bool,
         report: &mut Report,
     ) -> Result<bool, Failure> {
         let unlisted = unlisted_peers(installation, regions);
@@ -90,6 +92,13 @@ impl Retirement {
             site.check_nothing_is_lost()?;
             calls.extend(site.calls_to_approve());
         }
+        confirm(
+            &format!(
+                "This fails over from {}, and removes it permanently.",
+                self.retire.join(" and ")
+            ),
+            yes || sites.is_empty(),
+        )?;
         let attempt = async || approve::check_all(calls.clone()).await;
         installation
             .retry("the regions to check for approvals", attempt)

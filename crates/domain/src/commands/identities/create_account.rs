@@ -11,6 +11,20 @@ use crate::{Changes, KmsError, Proposal, Reply, State};
 
 /// Creates the account with this region as its home. An id is never reused, even after deletion.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccount) -> Outcome {
+    create(state, proposal, command, false)
+}
+
+/// Like [`handle`], for an account that no region protects by default.
+pub(crate) fn unprotected(state: &State, proposal: &Proposal, command: &CreateAccount) -> Outcome {
+    create(state, proposal, command, true)
+}
+
+fn create(
+    state: &State,
+    proposal: &Proposal,
+    command: &CreateAccount,
+    opts_out_of_protection: bool,
+) -> Outcome {
     let region = deciding_region(state)?;
     check_account_name(&command.name)?;
     if let Some(held) = state.account(command.id) {
@@ -40,6 +54,7 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, command: &CreateAccount
         revision: 1,
         deactivations: Vec::new(),
         disputes: Vec::new(),
+        opts_out_of_protection,
     };
     change_home_row(state, &mut changes, account);
     Ok((Reply::Done, changes))

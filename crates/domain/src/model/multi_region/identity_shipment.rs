@@ -91,6 +91,8 @@ pub struct AccountRecord {
     pub revision: u64,
     /// See [`Account::deactivations`]. Empty if the receiver cannot store them.
     pub deactivations: Vec<Edit>,
+    /// See [`Account::opts_out_of_protection`]. False if the receiver cannot store it.
+    pub opts_out_of_protection: bool,
 }
 
 /// The replicated form of an access key.
@@ -158,6 +160,7 @@ impl AccountRecord {
             revision: self.revision,
             deactivations: self.deactivations.clone(),
             disputes: Vec::new(),
+            opts_out_of_protection: self.opts_out_of_protection,
         }
     }
 }
@@ -190,6 +193,7 @@ impl From<&Account> for AccountRecord {
             creation_date: row.creation_date,
             revision: row.revision,
             deactivations: row.deactivations.clone(),
+            opts_out_of_protection: row.opts_out_of_protection,
         }
     }
 }

@@ -45,6 +45,7 @@ impl ReplicatedIdentity for Account {
             status,
             deactivations: merged.deactivations,
             disputes: merged.disputes,
+            opts_out_of_protection: self.opts_out_of_protection || other.opts_out_of_protection,
             ..self
         }
     }
@@ -65,6 +66,7 @@ impl ReplicatedIdentity for Account {
         Self {
             deactivations: Vec::new(),
             disputes: Vec::new(),
+            opts_out_of_protection: false,
             ..self.clone()
         }
     }

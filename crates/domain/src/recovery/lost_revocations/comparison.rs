@@ -294,11 +294,11 @@ impl Comparison<'_> {
     }
 
     fn protection(&mut self, row: &ProtectedAccount, is_removed: bool) {
-        let Some(restored) = self.restored.protected_accounts.get(&row.account) else {
+        let Some(restored) = self.restored.partners_of(row.account) else {
             return;
         };
 
-        for partner in &restored.partners {
+        for partner in restored {
             let text = format!("Stop protecting account {} in {partner} again", row.account);
             self.add_if(
                 is_removed || !row.partners.contains(partner),

@@ -339,6 +339,7 @@ impl Scene {
             home: name(HERE),
             revision: 1,
             deactivations: Vec::new(),
+            opts_out_of_protection: false,
             disputes: Vec::new(),
         }))
     }

@@ -29,6 +29,7 @@ fn account_row() -> Account {
         revision: 4,
         deactivations: Vec::new(),
         disputes: Vec::new(),
+        opts_out_of_protection: false,
     }
 }
 
@@ -112,6 +113,10 @@ pub(super) fn identity_commands() -> Vec<(&'static str, Command)> {
         name: "Zoë's payroll".to_owned(),
     };
     vec![
+        (
+            "create-unprotected-account",
+            Command::CreateUnprotectedAccount(create_account.clone()),
+        ),
         ("create-account", Command::CreateAccount(create_account)),
         ("set-account-status", Command::SetAccountStatus(set_account)),
         ("delete-account", Command::DeleteAccount(account())),

@@ -145,7 +145,7 @@ impl Operator {
 fn command_in(message: &str) -> Option<String> {
     if let Some((holder, _)) = message.split_once(" is no longer in the topology") {
         return Some(format!(
-            "kmsctl certificates revoke topology.toml --out prod {holder} --yes"
+            "kmsctl certificates revoke topology.toml --out prod {holder} --yes --keep-access-keys"
         ));
     }
     if let Some((_, command)) = message.split_once("run: ") {

@@ -81,9 +81,9 @@ async fn remove_alice_around_a_failover(site: &Site) -> anyhow::Result<()> {
         .await?;
     retry("kmsctl -c eu-west-1 access-keys list | grep user/app").await?;
 
-    // Without the flag, the command only lists her key and the one that was created with it.
+    // The command lists her key and the one that was created with it.
     let revoke = "kmsctl certificates revoke topology.toml --out prod alice --yes";
-    let report: Value = serde_json::from_str(&retry(&format!("{revoke} -o json")).await?)?;
+    let report: Value = serde_json::from_str(&retry(&format!("{revoke} --keep-access-keys -o json")).await?)?;
     let keys = report["AccessKeys"].as_array().context("no access keys")?;
     assert_eq!(keys.len(), 2, "{report}");
     assert_eq!(keys[0]["CreatedBy"], "arn:aws:iam::000000000000:operator/alice");

@@ -57,7 +57,7 @@ async fn revocation_covers_renewals_and_a_request_replaces_the_key() -> anyhow::
     site.fails(&format!("{revoke} nobody --yes"), &["nothing was revoked"])
         .await?;
     site.run(REVOKE_WITH_OPENSSL).await?;
-    site.run(&format!("{revoke} --yes")).await?;
+    site.run(&format!("{revoke} --yes --keep-access-keys")).await?;
     site.run("openssl req -new -key renewed/operator-key.pem -subj /CN=bob -out old.csr")
         .await?;
     site.fails(&issue.replace("bob.csr", "old.csr"), &["is revoked"])

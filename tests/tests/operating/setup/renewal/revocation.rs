@@ -69,7 +69,11 @@ async fn revocation_reaches_open_connections_and_returning_nodes() -> anyhow::Re
     for node in ["ap-south-1/node-3", "eu-west-1/node-1"] {
         site.stop(node).await?;
     }
-    let report: Value = serde_json::from_str(&site.run(&format!("{REVOKE} bob --yes -o json")).await?)?;
+    let report: Value = serde_json::from_str(
+        &site
+            .run(&format!("{REVOKE} bob --yes --keep-access-keys -o json"))
+            .await?,
+    )?;
     assert!(open.region_status(RegionStatusRequest {}).await.is_err());
     site.rejects_bob(0, 2, false).await?;
     assert_eq!(report["Missed"].as_array().map(Vec::len), Some(2), "{report}");
@@ -130,8 +134,26 @@ async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow:
     // Bob creates an access key with each of his certificates. Alice's key from `setup apply` stays active.
     site.run(&format!(
         "{BOB_CREATES_A_KEY}
-        kmsctl --config prod/operators/bob/kmsctl.toml iam CreateAccessKey UserName=personal
+        kmsctl --config prod/operators/bob/kmsctl.toml iam CreateAccessKey UserName=personal"
+    ))
+    .await?;
+
+    // Without a decision about them, the command fails, but only after it has revoked the certificates.
+    site.run("cp -Rp prod/operators/bob bob").await?;
+    site.fails(
+        &format!("{REVOKE} bob --yes"),
+        &["the certificates are revoked", "--keep-access-keys"],
+    )
+    .await?;
+    site.run("if kmsctl --config bob/kmsctl.toml accounts list; then false; else test $? = 4; fi")
+        .await?;
+    site.fails(&format!("{REVOKE} bob --yes --offline"), &["stay active"])
+        .await?;
+    site.run(&format!(
+        "{REVOKE} bob --yes --keep-access-keys
+        test $(kmsctl access-keys list | grep -c ' Active.*/bob') = 2
         {REVOKE} bob --yes --deactivate-access-keys
+        {REVOKE} bob --yes
         test $(kmsctl access-keys list | grep -c 'Inactive.*/bob') = 2
         kmsctl access-keys list | grep ' Active.*operator/alice'"
     ))
@@ -215,7 +237,7 @@ async fn setup_names_a_removed_operator_until_the_revocation() -> anyhow::Result
         &["A CA cannot be revoked"],
     )
     .await?;
-    site.run(&format!("{REVOKE} bob -y")).await?;
+    site.run(&format!("{REVOKE} bob -y --keep-access-keys")).await?;
     site.rejects_bob(0, 1, false).await?;
     assert!(!site.run(SETUP).await?.contains("/bob"));
 

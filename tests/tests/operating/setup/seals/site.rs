@@ -42,7 +42,7 @@ impl Site {
 
     /// Selects production mode, if this machine lets `kmsd` lock its memory.
     pub(super) fn prefer_production(&mut self) -> anyhow::Result<()> {
-        self.header = HEADER.replace("development", "production");
+        self.header = HEADER.replace("development", "production") + "audit.archive = false\n";
         self.generate(&[1])?;
         let error = self.error_of(&format!("kmsd verify-backup --config {} none", config(1)));
         if error.contains("cannot lock memory") {
@@ -109,7 +109,11 @@ impl Site {
     /// Runs `kmsctl setup` for these nodes.
     pub(super) fn generate(&mut self, ids: &[u16]) -> anyhow::Result<String> {
         self.ids = ids.to_vec();
-        let mut topology = format!("{}{}\n[regions.us-east-1]\n", self.header, self.section);
+        let mut topology = self.header.clone();
+        if self.is_production() && !self.section.contains("[seal") {
+            topology += "seal.provider = 'file'\n";
+        }
+        topology += &format!("{}\n[regions.us-east-1]\n", self.section);
         for id in ids {
             topology += &format!("{id} = \"localhost:{}\"\n", self.ports.base() + 10 * id);
         }

@@ -84,7 +84,9 @@ async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::R
         "{listed}"
     );
     assert_fails(revocations(&["apply", "1", "2"]), &["no lost revocation 2"]);
-    revocations(&["discard", "1"])?;
+    let unconfirmed = revocations(&["discard", "1"]).unwrap_err();
+    assert!(unconfirmed.to_string().contains("add --yes"), "{unconfirmed}");
+    revocations(&["discard", "1", "--yes"])?;
     assert!(revocations(&["list"])?.contains("no lost revocations"));
 
     // The restored region is backed up promptly, so a second restore follows its history and not the old one.

@@ -99,6 +99,7 @@ impl Site {
                 .await?;
                 iam.create_role(&format!("role-{number}"), &statement).await?;
                 let account = CreateAccountRequest {
+                    unprotected: false,
                     account_id: format!("9{number:011}"),
                     name: format!("account-{number}"),
                 };

@@ -113,7 +113,10 @@ impl Operator {
         self.names += 1;
         let name = format!("holder-{}", self.names);
         let (secret, revocation) = match step.task {
-            Task::RevokeOperator => (self.add_operator(&name).await?, format!("{REVOKE} {name}")),
+            Task::RevokeOperator => (
+                self.add_operator(&name).await?,
+                format!("{REVOKE} {name} --keep-access-keys"),
+            ),
             Task::RevokeKmipClient => (
                 Secret::KmipClient(self.add_kmip_client("spare", &name).await?),
                 format!("{REVOKE} kmip/spare/{name}"),

@@ -57,7 +57,8 @@ pub(super) fn balancer_port(site: &str) -> u16 {
 /// Returns the lines of a topology that every installation of a run has.
 pub(super) fn common_topology(cluster: &Cluster, operators: &BTreeSet<String>) -> String {
     let mut text = format!(
-        "cluster = 'prod'\naccount = '{ACCOUNT}'\noperators = {:?}\napprovals = true\nkmip = true\ndata_dir = 'data'\n",
+        "cluster = 'prod'\naccount = '{ACCOUNT}'\noperators = {:?}\napprovals = true\nkmip = true\ndata_dir = 'data'\n\
+         seal.provider = 'file'\naudit.archive = false\n",
         Vec::from_iter(operators)
     );
     for node in cluster.nodes() {

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use kms_proto::EVERY_ACCOUNT;
 use kms_proto::admin::v1::NodeHealth;
 use kms_proto::balancer::is_check_recent;
 use kms_setup::expected::Expected;
 
 use super::{Action, Call, Difference, Manual, Region};
+use crate::commands::setup::protection::describe;
 
 pub(super) fn compare(expected: &Expected, region: &Region<'_>, all: &[Region<'_>]) -> Vec<Difference> {
     let Some(health) = &region.newest.health else {
@@ -107,23 +109,31 @@ fn protection(region: &Region<'_>, health: &NodeHealth) -> Vec<Difference> {
     let listed = &region.expected.protected_accounts;
     let partners = region.expected.partners.join(",");
 
+    // With the default, an account that has a setting of its own belongs to the topology too.
+    let has_default = listed.iter().any(|account| account == EVERY_ACCOUNT);
+    let (implied, unwanted): (Vec<_>, Vec<_>) = health
+        .protected_accounts
+        .iter()
+        .filter(|(account, stored)| !stored.is_empty() && !listed.contains(account))
+        .map(|(account, _)| account)
+        .partition(|_| has_default);
+
     let mut differences = Vec::new();
-    for account in listed {
+    for account in listed.iter().chain(implied) {
         // If all partners are retired, there is no site to copy to.
         if !partners.is_empty() && health.protected_accounts.get(account) != Some(&partners) {
-            let message = format!("{name} does not protect account {account} at {partners}.");
+            let message = format!("{name} does not protect {} at {partners}.", describe(account));
             let difference = Difference::call(Call::Protect(account.clone()), message);
             differences.push(difference.with_own_problem_if(health.protection_problem.is_some()));
         }
     }
 
-    for (account, stored) in &health.protected_accounts {
-        if !stored.is_empty() && !listed.contains(account) {
-            differences.push(Difference::manual(format!(
-                "account {account} is not in protected_accounts, but stays protected in {name}. Add it there, or \
-                 turn that off with `kmsctl -c {name} accounts unprotect {account}`."
-            )));
-        }
+    for account in unwanted {
+        let word = kms_text::shell_word(account);
+        differences.push(Difference::manual(format!(
+            "account {word} is not in protected_accounts, but stays protected in {name}. Add it there, or \
+             turn that off with `kmsctl -c {name} accounts unprotect {word}`."
+        )));
     }
     differences
 }
