@@ -212,3 +212,6 @@ pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
 /// A change that a stand-in partner misses is left with the other members, and a stand-in knows the settings of its
 /// partners' multi-Region keys.
 pub const PARCELS_LEVEL: u32 = 15;
+
+/// A region can protect accounts by default, and an account can opt out of that when it is created.
+pub const DEFAULT_PROTECTION_LEVEL: u32 = 15;

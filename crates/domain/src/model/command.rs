@@ -22,7 +22,7 @@ pub use super::parcels::{AcceptParcel, QueueKeys, RecordParcels, ReleaseParcels,
 pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::peer_keys::ChangePeerKey;
-pub use super::protection::{CreateKeyFor, ProtectKeys, ProtectedAccount};
+pub use super::protection::{CreateKeyFor, ProtectByDefault, ProtectKeys, ProtectedAccount};
 pub use super::proxy_store::{
     AddProxyCredential, CreateProxyStore, DeleteProxyStore, OfferKey, RemoveProxyCredential, WithdrawKey,
 };
