@@ -96,6 +96,9 @@ pub(crate) enum Failure {
     /// The command ran, but could not process some keys because of their state.
     #[error("{0}")]
     PartlyDone(String),
+    /// A restored region has lost revocations that an operator must decide first. Nothing was sent.
+    #[error("{0}")]
+    Undecided(String),
     /// The attempt to connect a custom key store failed.
     #[error("{0}")]
     KeyStoreNotConnected(String),
@@ -203,9 +206,10 @@ impl Failure {
             | Self::NodeNotReady(_)
             | Self::BackupNotStored(_)
             | Self::SetupTimedOut(_) => ExitCode::Unavailable,
-            Self::PartlyDone(_) | Self::RestartRefused(_) | Self::KeyStoreNotConnected(_) => {
-                ExitCode::Conflict
-            }
+            Self::PartlyDone(_)
+            | Self::Undecided(_)
+            | Self::RestartRefused(_)
+            | Self::KeyStoreNotConnected(_) => ExitCode::Conflict,
             Self::Damaged(_) => ExitCode::BadCiphertext,
             Self::PolicyProblems(_) | Self::UpgradeRequired(_) => ExitCode::Refused,
             Self::LinesFailed(_) => ExitCode::LinesFailed,
@@ -308,6 +312,7 @@ Self::Service {
             Self::NotConfirmed
             | Self::Interrupted
             | Self::PartlyDone(_)
+            | Self::Undecided(_)
             | Self::RestartRefused(_)
             | Self::UpgradeRequired(_)
             | Self::Local { .. }

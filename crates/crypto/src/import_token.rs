@@ -108,6 +108,7 @@ mod tests {
             fenced: false,
             rollback_reporters: Default::default(),
             dismissed_by: None,
+            restored_copy: None,
             as_of: None,
             restored_at: None,
             backup_required: false,

@@ -208,3 +208,7 @@ pub const CANCELLATIONS_LEVEL: u32 = 15;
 
 /// Every deactivation of an identity has an id, and a fenced region remembers which ordinary keys it has disabled.
 pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
+
+/// A restored region stays fenced until its lost revocations are decided, and applies an accepted one when its subject
+/// arrives. The old nodes of a restored region can fence themselves on the word of the backup store.
+pub const DECIDED_REVOCATIONS_LEVEL: u32 = 15;

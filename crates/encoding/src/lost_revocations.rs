@@ -1,16 +1,22 @@
 //! The encoding of the revocations that a restore has undone.
 
 use kms_domain::model::lost_revocations::{
-    LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState, LostRevocation, Revocation,
+    Decision, LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState, LostRevocation,
+    NewerIamResource, Revocation,
 };
 use kms_proto::internal::state::v1 as pb;
 use pb::lost_revocation_row::Revocation as Variant;
 
 use super::DecodeError;
-use super::wire::{Field, Wire, message_in_message, messages};
+use super::wire::{Field, Wire, message_in_message, messages, numbers, scalar_in_message};
+
+numbers! {
+    Decision { Undecided, Accepted }
+}
 
 messages! {
-    LostRevocation => LostRevocationRow { id, revocation };
+    LostRevocation => LostRevocationRow { id, revocation, decision };
+    NewerIamResource => NewerIamResource { id, arn };
     LostKeyPolicy => LostKeyPolicy { key, restored, later };
     LostKeyTag => LostKeyTag { key, name, restored, later };
     LostAlias => LostAlias { alias, restored, later };
@@ -42,5 +48,6 @@ macro_rules! revocations {
 
 revocations! {
     Key, KeyPolicy, KeyTag, Alias, Grant, KmipValue, KmipState, Account, InactiveAccessKey, DeletedAccessKey,
-    IamSetting, IamResource, Block, Offer, ProxyCredential, Certificates, Peer, Manual
+    IamSetting, IamResource, Block, Offer, ProxyCredential, Certificates, Peer, Manual, Grants,
+    NewerIamResource
 }

@@ -7,7 +7,7 @@ pub use keys::AuthorizedKey;
 
 use crate::CallAction;
 use crate::call::Call;
-use kms_authz::{Action, Authorized, Context, Denied, Parameters, Reason, Request, Resource};
+use kms_authz::{Action, Authorized, Caller, Context, Denied, Parameters, Reason, Request, Resource};
 use kms_domain::model::grant::Grant;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::tags::Tags;
@@ -193,6 +193,15 @@ impl<'a, A: CallAction> Authorizer<'a, A> {
     ) -> Result<Authorized, OperationError> {
         // Its listings would be incomplete, and existing keys would seem to be missing.
         if matches!(self.action, Action::Kms(_)) && self.state.is_awaiting_its_keys() {
+            self.state.check_fence()?;
+        }
+
+        // This credential may be among the missing revocations. Operators revoke with their certificates.
+        let has_certificate = matches!(
+            self.context.caller,
+            Caller::Administrator(_) | Caller::Operator(_)
+        );
+        if !has_certificate && self.state.lacks_revocations() {
             self.state.check_fence()?;
         }
 

@@ -98,6 +98,7 @@ pub struct Service {
     node: Node,
     /// The driver that replicates to other regions.
     pub replication: kms_replication::Handle,
+    store_checked: Option<tokio::sync::watch::Receiver<bool>>,
     /// The root key, and the region's keys that it protects.
     pub keyring: Arc<Keyring>,
     /// The connections to HSMs and external key store proxies.
@@ -166,6 +167,8 @@ pub struct ServiceParts<'a> {
     pub audit: &'a Arc<Audit>,
     /// The certificates for calls to the region's other nodes.
     pub raft_tls: &'a Arc<ReloadingTls>,
+    /// Becomes true when calls need not wait for the node's first check of the backup store. `None` without a store.
+    pub store_checked: Option<tokio::sync::watch::Receiver<bool>>,
 }
 
 impl Service {
@@ -178,6 +181,7 @@ impl Service {
         Self {
             node: node.clone(),
             replication: parts.replication.clone(),
+            store_checked: parts.store_checked.clone(),
             keyring: Arc::clone(keyring),
             key_stores: Arc::clone(parts.key_stores),
             cache: Arc::clone(parts.cache),

@@ -4,6 +4,7 @@
 use crate::Service;
 use kms_platform::errors::OperationError;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// The time reserved before a call's deadline for running it or for returning an error.
@@ -19,6 +20,9 @@ impl Service {
         if let Some(reason) = self.node.outage() {
             return Err(OperationError::outage(&reason));
         }
+        if let Some(checked) = self.store_checked.as_ref().filter(|checked| !*checked.borrow()) {
+            Box::pin(self.await_store_check(checked.clone(), deadline)).await?;
+        }
         if self.replication.has_caught_up() {
             return Ok(());
         }
@@ -27,6 +31,24 @@ impl Service {
         let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
         timeout(max_wait, self.replication.caught_up()).await.map_err(|_| {
             let text = "this node has just started, and waits up to 5 s for changes from peer regions; try again";
+            OperationError::Unavailable(text.to_owned())
+        })
+    }
+}
+
+impl Service {
+    /// Waits until the node has asked its backup store whether the region's state is outdated.
+    async fn await_store_check(
+        &self,
+        mut checked: watch::Receiver<bool>,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        // The check needs a quorum too, so report a missing one instead.
+        self.node.read(deadline).await?;
+        let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
+        let waited = timeout(max_wait, checked.wait_for(|is_checked| *is_checked)).await;
+        waited.map(drop).map_err(|_| {
+            let text = "this node has just started, and is checking its backup store; try again";
             OperationError::Unavailable(text.to_owned())
         })
     }

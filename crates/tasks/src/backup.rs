@@ -13,6 +13,7 @@ mod inspection;
 mod later_changes;
 mod losses;
 mod manager;
+mod outdated;
 mod ownership;
 mod progress;
 mod rehearsal;

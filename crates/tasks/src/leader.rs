@@ -1,11 +1,12 @@
-//! The leader's periodic duties: advancing log time, rotating keys, renewing the region's HPKE key and
-//! raising the feature level.
+//! The leader's periodic duties: advancing log time, rotating keys, renewing the region's HPKE key,
+//! applying accepted revocations and raising the feature level.
 //!
 //! The leader finds this work by polling the state once a second, so none is lost when leadership changes or
 //! an effect is dropped. This module also has `apply_effects`, which runs on every node.
 
 mod effects;
 mod feature_level;
+mod lost_revocations;
 mod pulse;
 mod renewal;
 mod rotation;
@@ -74,6 +75,7 @@ async fn run_duties(leader: Leader) {
             continue;
         }
         pulse::propose_if_needed(&leader).await;
+        lost_revocations::apply_accepted(&leader).await;
         rotation::rotate_due(&leader).await;
         renewal::renew_hpke_key(&leader).await;
         level_raiser.raise_if_ready(&leader).await;

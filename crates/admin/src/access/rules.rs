@@ -110,7 +110,6 @@ rules! {
     WithdrawKey: Operator;
 
     // Where these override other regions, break-glass takes two operators.
-    LiftFence: Operator;
     PromoteAfterLoss: Operator;
     RefoundCouncil: Operator;
 
@@ -157,6 +156,7 @@ rules! {
     DeleteProxyStore: Operator,
         |call, _| always(format!("Delete the proxy store {:?}.", call.store));
     DismissFromCouncil: Operator, subjects::dismiss_from_council;
+    LiftFence: Operator, subjects::lift_fence;
     LinkKey: Operator, subjects::link_key;
     OfferKey: Operator, subjects::offer_key;
     PairRegion: Operator, subjects::pair_region;

@@ -102,6 +102,14 @@ pub(super) fn recover_kmip_object(request: &v1::RecoverKmipObjectRequest, _: &St
     always(format!("Recover the destroyed KMIP object {id:?}{activation}."))
 }
 
+/// Any other fence is lifted without giving back access that is known to be revoked.
+pub(super) fn lift_fence(request: &v1::LiftFenceRequest, state: &State) -> Subject {
+    let copy = state.restored_copy().filter(|_| !request.dry_run);
+    Ok(copy.map(|copy| {
+        format!("Serve callers again, without the revocations of the restored incarnation {copy}.")
+    }))
+}
+
 /// Applying never waits unless it can also grant access.
 pub(super) fn settle_lost_revocations(request: &v1::SettleLostRevocationsRequest, state: &State) -> Subject {
     let selection = if request.all {
@@ -117,7 +125,7 @@ pub(super) fn settle_lost_revocations(request: &v1::SettleLostRevocationsRequest
 
     let selected = lost_revocations::select(state, request)?;
     only_if(
-        selected.values().any(|revocation| revocation.can_grant(state)),
+        selected.values().any(|row| row.revocation.can_grant(state)),
         format!("Apply {selection}, including policies or other settings that can also grant access."),
     )
 }

@@ -62,9 +62,16 @@ impl AdminCall {
         waits_for: Option<&str>,
         break_glass: Option<&str>,
     ) -> Result<Option<String>, OperationError> {
-        let awaits = state.fence_reason();
-        let has_peers = awaits != Some(FenceReason::NoPeers);
-        let waits_for = if has_peers { waits_for } else { None };
+        if let Some(reason) = state.reason_against_forcing() {
+            // The caller's text also knows of a dismissal.
+            let detail = waits_for.filter(|_| reason == FenceReason::NewIncarnation);
+            let reason = detail.map_or_else(|| reason.to_string(), str::to_owned);
+            return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
+        }
+
+        let awaits_peers =
+            state.fence_reason() != Some(FenceReason::NoPeers) && state.restored_copy().is_none();
+        let waits_for = waits_for.filter(|_| awaits_peers);
         let Some(reason) = waits_for else {
             // An operator who requests an approval does not expect this call to lift the fence.
             if break_glass == Some("") {
@@ -73,7 +80,7 @@ impl AdminCall {
             }
             return Ok(None);
         };
-        if break_glass.is_none() || awaits == Some(FenceReason::NewIncarnation) {
+        if break_glass.is_none() {
             return Err(KmsError::IdentityConflict(format!("the region is fenced: {reason}")).into());
         }
         Ok(
@@ -93,6 +100,11 @@ impl AdminCall {
         if let Some(resolution) = state.dismissed_by() {
             return Some(format!(
                 "resolution {resolution} dismissed it from the council while it was lost"
+            ));
+        }
+        if let Some(copy) = state.restored_copy() {
+            return Some(format!(
+                "it was restored on other nodes while it was down, and incarnation {copy} has taken over its backup store"
             ));
         }
         if let Some(awaits) = state.fence_reason() {
@@ -119,6 +131,7 @@ fn build_response(state: &State, waits_for: Option<String>) -> v1::LiftFenceResp
         active_access_keys: active.count() as u64,
         approval: None,
         refusal: None,
+        is_replaced: state.restored_copy().is_some(),
         restored_access: restored_access(state),
         destroyed_keys: destroyed
             .take(DESTROYED_KEYS_MAX)

@@ -2,7 +2,7 @@
 
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::identities::Page;
-use kms_domain::model::lost_revocations::{Revocation, SettleLostRevocation};
+use kms_domain::model::lost_revocations::{Decision, LostRevocation, SettleLostRevocation};
 use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
@@ -22,7 +22,7 @@ impl AdminCall {
                 |row| row.id,
                 |row| v1::LostRevocation {
                     document: row.revocation.document(),
-                    ..describe(state, row.id, &row.revocation)
+                    ..describe(state, row)
                 },
                 request.limit,
                 request.marker.as_deref(),
@@ -45,9 +45,9 @@ impl AdminCall {
         let mut state = State::clone(&view.state);
         let mut response = v1::SettleLostRevocationsResponse::default();
 
-        for (id, revocation) in select(&view.state, &request)? {
-            let item = describe(&state, id, revocation);
-            if request.apply && item.obstacle.is_some() {
+        for (id, row) in select(&view.state, &request)? {
+            let item = describe(&state, row);
+            if request.apply && item.obstacle.is_some() && !row.can_wait(&state) {
                 response.left.push(item);
                 continue;
             }
@@ -60,10 +60,23 @@ impl AdminCall {
                 .step(|allowed| Ok(AuthorizedChange::new(allowed, command.clone())))
                 .await?;
             state = changed.state().clone();
-            response.settled.push(v1::LostRevocation {
-                obstacle: None,
+
+            // A row that stays only in case a peer undoes it counts as applied.
+            let kept = state.lost_revocation(id);
+            let holds_fence = kept.is_some_and(|row| row.holds_fence(&state));
+            let item = v1::LostRevocation {
+                holds_fence,
+                accepted: holds_fence || kept.is_some_and(|row| row.is_awaited(&state)),
                 ..item
-            });
+            };
+            if request.apply && item.obstacle.is_some() {
+                response.left.push(item);
+            } else {
+                response.settled.push(v1::LostRevocation {
+                    obstacle: None,
+                    ..item
+                });
+            }
         }
 
         self.replication
@@ -77,17 +90,17 @@ impl AdminCall {
 pub(crate) fn select<'a>(
     state: &'a State,
     request: &v1::SettleLostRevocationsRequest,
-) -> Result<BTreeMap<u64, &'a Revocation>, KmsError> {
+) -> Result<BTreeMap<u64, &'a LostRevocation>, KmsError> {
     if request.all != request.ids.is_empty() {
         return Err(KmsError::Validation("set either ids or all".to_owned()));
     }
     if request.all {
         let rows = state.outstanding_revocations(None);
-        return Ok(rows.map(|row| (row.id, &row.revocation)).collect());
+        return Ok(rows.map(|row| (row.id, row)).collect());
     }
 
     let find = |id: &u64| match state.lost_revocation(*id) {
-        Some(revocation) => Ok((*id, revocation)),
+        Some(row) => Ok((*id, row)),
         None => Err(KmsError::NotFound(format!(
             "there is no lost revocation {id}: `kmsctl disaster revocations list` shows those that remain"
         ))),
@@ -95,12 +108,15 @@ pub(crate) fn select<'a>(
     request.ids.iter().map(find).collect()
 }
 
-fn describe(state: &State, id: u64, revocation: &Revocation) -> v1::LostRevocation {
+fn describe(state: &State, row: &LostRevocation) -> v1::LostRevocation {
+    let revocation = &row.revocation;
     v1::LostRevocation {
-        id,
+        id: row.id,
         action: revocation.describe(state),
         can_grant: revocation.can_grant(state),
         obstacle: revocation.obstacle(state),
         document: None,
+        holds_fence: row.holds_fence(state),
+        accepted: row.decision == Some(Decision::Accepted),
     }
 }

@@ -228,7 +228,9 @@ fn fence_cause(state: &State) -> Option<&'static str> {
     state.region().filter(|region| region.fenced)?;
     Some(match state.fence_reason() {
         _ if state.dismissed_by().is_some() => "DISMISSED",
+        _ if state.restored_copy().is_some() => "REPLACED",
         Some(FenceReason::NewIncarnation) => "ROLLED_BACK",
+        Some(FenceReason::Revocations(_)) => "LOST_REVOCATIONS",
         Some(FenceReason::NoPeers) => "NO_PEERS",
         Some(FenceReason::Readmission) => "NOT_READMITTED",
         Some(FenceReason::Admission) => "NOT_ADMITTED",

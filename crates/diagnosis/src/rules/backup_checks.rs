@@ -58,6 +58,12 @@ fn explain(topology: &Topology<'_>, region: &Region<'_>, cause: &str, text: &str
             uncovered(ProblemKind::BackupStoreConflict)
                 .advice("Give this region a store of its own, or stop whichever of the two should not run."),
         ),
+        "replaced" => take_over(
+            problem(ProblemKind::BackupStoreConflict)
+                .failing_if(true)
+                .effect("The region lacks the keys and revocations of that copy, and is not backed up.")
+                .advice("Stop these nodes if the copy has replaced them. If it was for practice, stop the copy."),
+        ),
         "other_history" => take_over(
             problem(ProblemKind::BackupStoreConflict)
                 .effect("This region is backed up, but a restore may ask which history to give up.")

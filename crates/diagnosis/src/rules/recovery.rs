@@ -146,7 +146,11 @@ fn lost_revocations(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     );
 
     let problem = Problem::failing(ProblemKind::LostRevocations, region, summary)
-        .effect("Unless the region is fenced, callers can use access that was revoked.")
+        .effect(if region.is_fenced() {
+            "The fence is not lifted while access that is known to be revoked is back."
+        } else {
+            "Callers may have access that was revoked."
+        })
         .advice("Settle each item with `kmsctl disaster revocations apply` or `discard`.")
         .run(
             "list them",
@@ -163,7 +167,10 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         .as_ref()
         .and_then(|health| health.fence_cause.as_deref());
 
-    let is_restored = !matches!(cause, Some("ROLLED_BACK" | "DISMISSED" | "NOT_ADMITTED"));
+    let is_restored = !matches!(
+        cause,
+        Some("ROLLED_BACK" | "REPLACED" | "DISMISSED" | "NOT_ADMITTED")
+    );
     let identities = if is_restored {
         " In accounts whose home it was, you can also delete access keys and remove permissions."
     } else {
@@ -186,6 +193,21 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     match cause {
         Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
             .advice("Stop its nodes and put the newest disks back. If those are gone, restore the region."),
+        Some("REPLACED") => problem("it was restored on other nodes while it was down")
+            .advice("These are the old nodes, so stop them. Go on only if that restore was for practice.")
+            .run(
+                "serve from these nodes again, after you have stopped the restored copy",
+                [
+                    topology.command(region, &["region", "unfence"]),
+                    topology.command(region, &["backup", "adopt", "--take-over"]),
+                ],
+            ),
+        Some("LOST_REVOCATIONS") => problem("it has caught up, but its restore has undone revocations")
+            .advice("The fence is lifted automatically once each of them is in force or discarded.")
+            .run(
+                "list them",
+                [topology.command(region, &["disaster", "revocations", "list"])],
+            ),
         Some("DISMISSED") => problem("the council dismissed it while it was lost")
             .runbook("docs/runbooks/abandon-region.md")
             .advice("It has missed revocations, and cannot rejoin with these disks. Stop its nodes."),

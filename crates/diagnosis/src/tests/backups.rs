@@ -77,6 +77,7 @@ fn findings_fail_the_status_if_they_break_the_guarantee_of_required_backups() {
     for (cause, kind, if_optional, if_required) in [
         ("unknown_store", Kind::BackupStoreUnknown, Warning, Failing),
         ("other_owner", Kind::BackupStoreConflict, Warning, Failing),
+        ("replaced", Kind::BackupStoreConflict, Failing, Failing),
         ("other_history", Kind::BackupStoreConflict, Warning, Warning),
         ("rolled_back", Kind::BackupStoreConflict, Failing, Failing),
         ("not_shared", Kind::BackupStoreLocal, Warning, Failing),

@@ -2,8 +2,9 @@
 //! entry that has one of them.
 
 use super::AnyShipment;
-use crate::feature_level::{CANCELLATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL};
+use crate::feature_level::{CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL};
 use crate::model::key::Key;
+use crate::model::lost_revocations::Revocation;
 use crate::model::multi_region::{IdentityRecord, ShipmentBody};
 use crate::model::setting::Setting;
 use crate::{Command, Row};
@@ -58,6 +59,17 @@ impl Command {
 
 fn level_of_row(row: &Row) -> Option<u32> {
     match row {
+        Row::Region(row) if row.restored_copy.is_some() => Some(DECIDED_REVOCATIONS_LEVEL),
+        Row::LostRevocation(row) => {
+            let is_new_kind = matches!(
+                row.revocation,
+                Revocation::Grants(_) | Revocation::NewerIamResource(_)
+            );
+            (is_new_kind || row.decision.is_some()).then_some(DECIDED_REVOCATIONS_LEVEL)
+        }
+        Row::Account(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
+            Some(IDENTIFIED_STATUS_LEVEL)
+        }
         Row::Key(key) => level_of_key(key),
         Row::AccessKey(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
             Some(IDENTIFIED_STATUS_LEVEL)

@@ -469,6 +469,13 @@ pub struct RecordDismissal {
     pub resolution: u64,
 }
 
+/// Fences this region, because a restored incarnation took over its backup store while it was down.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordRestoredCopy {
+    /// The restored incarnation.
+    pub incarnation: Incarnation,
+}
+
 /// Re-creates the replicas of these keys in a region where they were permanently lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemakeReplicas {

@@ -164,6 +164,8 @@ macro_rules! every_command {
             6 Assists NoteDoubt(RegionName) in RegionRef by record_rollback::handle();
             /// Fences this region, because the council dismissed it while it was lost.
             14 Assists RecordDismissal(RecordDismissal) { resolution } by record_rollback::dismissal();
+            /// Fences this region, because a restored incarnation took over its backup store while it was down.
+            15 Assists RecordRestoredCopy(RecordRestoredCopy) { incarnation } by record_rollback::restored_copy();
             /// Fences a new site, because the council has had an earlier site of its name.
             14 Assists RecordPredecessor(RecordPredecessor) { incarnation } by record_predecessor::handle();
             /// Creates, updates or deletes an IAM resource.

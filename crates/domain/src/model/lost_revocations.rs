@@ -1,6 +1,7 @@
 //! The revocations that a restore has undone, and that wait for an operator's decision.
 
 use super::command::{EndGrant, OfferKey, RemoveProxyCredential};
+use super::grant::EndedGrants;
 use super::identity::Block;
 use super::key::KeyName;
 use super::kmip::KmipObject;
@@ -16,6 +17,17 @@ pub struct LostRevocation {
     pub id: u64,
     /// The change that was lost.
     pub revocation: Revocation,
+    /// `None` for an item that is only listed, and does not hold the fence: it names no access that is known to be back.
+    pub decision: Option<Decision>,
+}
+
+/// The state of a lost revocation that holds the fence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decision {
+    /// An operator must apply or discard it.
+    Undecided,
+    /// The region applies it as soon as it can.
+    Accepted,
 }
 
 /// One change that takes access away, or may do so.
@@ -31,6 +43,8 @@ pub enum Revocation {
     Alias(LostAlias),
     /// A grant was revoked or retired.
     Grant(EndGrant),
+    /// Grants that are newer than the restored state were revoked or retired, and a peer may still have them.
+    Grants(EndedGrants),
     /// A KMIP object was destroyed.
     KmipValue(KeyName),
     /// A KMIP object was revoked, or got a deactivation date.
@@ -45,6 +59,8 @@ pub enum Revocation {
     IamSetting(Box<LostIamSetting>),
     /// An IAM resource was deleted.
     IamResource(IamId),
+    /// An IAM resource that is newer than the restored state was deleted.
+    NewerIamResource(NewerIamResource),
     /// An identity was blocked.
     Block(Block),
     /// A proxy store's offer was narrowed to this one, or withdrawn if this one allows nothing.
@@ -57,6 +73,15 @@ pub enum Revocation {
     Peer(RegionName),
     /// Something that an operator must repeat or check by hand, as this text says.
     Manual(String),
+}
+
+/// An IAM resource that the restored state lacks, and so cannot name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewerIamResource {
+    /// Its unique id.
+    pub id: IamId,
+    /// Its ARN when it was deleted.
+    pub arn: String,
 }
 
 /// A replaced key policy.
@@ -116,7 +141,7 @@ pub struct LostIamSetting {
     pub later: Option<Value>,
 }
 
-/// Applies or discards a lost revocation, and removes its row.
+/// Applies or discards a lost revocation. A fenced region keeps one that it cannot apply yet as accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleLostRevocation {
     /// Its number.

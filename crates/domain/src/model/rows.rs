@@ -119,6 +119,9 @@ pub struct Region {
     pub rollback_reporters: BTreeSet<RegionName>,
     /// The number of the resolution that dismissed this incarnation while it was lost.
     pub dismissed_by: Option<u64>,
+    /// The restored incarnation that took over the backup store while this one was down, until an operator says that it
+    /// was only a copy.
+    pub restored_copy: Option<Incarnation>,
     /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.

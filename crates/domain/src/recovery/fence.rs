@@ -10,7 +10,7 @@ use crate::model::rows::OutboxRow;
 use crate::multi_region::keys::protection::can_hold;
 use crate::multi_region::outbox::waits_for_other_record;
 use crate::state::RegionStatus;
-use crate::vocabulary::RegionName;
+use crate::vocabulary::{Incarnation, RegionName};
 use std::fmt;
 use std::sync::Arc;
 
@@ -36,6 +36,8 @@ pub enum FenceReason {
     Homes(usize),
     /// The region has no peers to catch up from. An operator must lift the fence.
     NoPeers,
+    /// This many lost revocations are undecided, or accepted but not in force.
+    Revocations(usize),
 }
 
 impl fmt::Display for FenceReason {
@@ -68,6 +70,11 @@ impl fmt::Display for FenceReason {
                 "it has no paired region to catch up from: pair it with the other regions, or run `kmsctl \
                  region unfence` if it is the only one",
             ),
+            Self::Revocations(count) => write!(
+                f,
+                "the restore has undone revocations ({count} left): apply or discard each item of `kmsctl disaster \
+                 revocations list`"
+            ),
         }
     }
 }
@@ -96,10 +103,38 @@ impl State {
         };
         let homes = self.home_rows().filter(is_awaited);
         match (keys, homes.count()) {
-            (0, 0) => None,
+            (0, 0) => self.revocations_awaited(),
             (0, homes) => Some(FenceReason::Homes(homes)),
             (keys, _) => Some(FenceReason::Keys(keys)),
         }
+    }
+
+    /// Why not even operators may lift the fence. `None` if they may.
+    pub fn reason_against_forcing(&self) -> Option<FenceReason> {
+        let is_outdated = self.region_status() == Some(RegionStatus::RolledBack);
+        if is_outdated && self.restored_copy().is_none() {
+            return Some(FenceReason::NewIncarnation);
+        }
+        self.revocations_awaited()
+    }
+
+    fn revocations_awaited(&self) -> Option<FenceReason> {
+        let count = self.revocations_holding_fence().count();
+        (count > 0).then_some(FenceReason::Revocations(count))
+    }
+
+    /// Whether this region is fenced, and knows that its state lacks revocations. Any of its access keys and sessions
+    /// may then be revoked.
+    pub fn lacks_revocations(&self) -> bool {
+        self.region_status() == Some(RegionStatus::RolledBack)
+            || self.revocations_holding_fence().next().is_some()
+    }
+
+    /// The restored incarnation that has taken over the backup store, if nothing else shows that this one is outdated.
+    pub fn restored_copy(&self) -> Option<Incarnation> {
+        let region = self.region()?;
+        let has_other_cause = region.rollback_reporters.len() > 1 || region.dismissed_by.is_some();
+        region.restored_copy.filter(|_| !has_other_cause)
     }
 
     /// The resolution that replaced this `incarnation` of `region` in the council. `None` if that incarnation

@@ -137,6 +137,7 @@ fn restored_region(region: &Region, fresh: &NewIncarnation) -> Region {
         fenced: true,
         rollback_reporters: Default::default(),
         dismissed_by: None,
+        restored_copy: None,
         as_of: Some(as_of),
         restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),
         covered_at: None,

@@ -58,5 +58,9 @@ pub(crate) fn next_id(state: &State) -> u64 {
 
 fn put_row(changes: &mut Changes, id: u64, key: &Key) {
     let revocation = Revocation::Key(key.name);
-    changes.put(Row::LostRevocation(Arc::new(LostRevocation { id, revocation })));
+    changes.put(Row::LostRevocation(Arc::new(LostRevocation {
+        id,
+        revocation,
+        decision: None,
+    })));
 }

@@ -9,7 +9,7 @@ use crate::model::command::{
     EndGrant, LiftFence, PutKeyPolicy, ScheduleKeyDeletion, SetAccountStatus, SettleLostRevocation,
 };
 use crate::model::key::KeyName;
-use crate::model::lost_revocations::Revocation;
+use crate::model::lost_revocations::{Decision, Revocation};
 use crate::recovery::LOST_REVOCATIONS_MAX;
 use crate::vocabulary::IamKind;
 use crate::{Command, KeyState, State};
@@ -18,7 +18,8 @@ fn restore_to(region: &mut TestRegion, backup: State) {
     let found = backup.revocations_until(&region.state);
     region.state = backup;
     restore(region);
-    region.state.store_lost_revocations(found);
+    let undecided = found.into_iter().map(|lost| (lost, Some(Decision::Undecided)));
+    region.state.store_lost_revocations(undecided.collect());
 }
 
 fn run_all(region: &mut TestRegion, commands: impl IntoIterator<Item = Command>) {
@@ -138,9 +139,12 @@ fn lost_identity_revocations_apply_in_order_without_additions() {
     );
     let later = region.state.clone();
     restore_to(&mut region, backup);
-    run_all(&mut region, [UNFENCE]);
     assert_eq!(outstanding(&region).len(), 5);
+    assert!(region.state.lacks_revocations());
+    assert!(region.refusal(UNFENCE).1.contains("(5 left)"));
     apply_all(&mut region);
+    assert!(!region.state.lacks_revocations());
+    run_all(&mut region, [UNFENCE]);
 
     assert_eq!(region.state.revocations_until(&later), []);
     let user = region.state.iam_resource(&user.id).expect("the user");
@@ -173,12 +177,39 @@ fn newer_resource_with_unreplicated_changes_is_listed() {
 }
 
 #[test]
+fn accepted_revocation_of_a_newer_user_outlasts_the_fence() {
+    let mut region = region_at(FEATURE_LEVEL);
+    run_all(&mut region, [pair(peer("eu-west-1", 2))]);
+    let backup = region.state.clone();
+    let user = put(&mut region, &new(IamKind::User, 1, "alice")).expect("created");
+    put(&mut region, &user.ended()).expect("deleted");
+    restore_to(&mut region, backup);
+
+    assert_eq!(outstanding(&region), [1]);
+    assert!(region.refusal(UNFENCE).1.contains("(1 left)"));
+    run_all(&mut region, [settle(1, true), UNFENCE]);
+    region.pulse();
+
+    assert!(outstanding(&region).is_empty());
+    let row = region.state.lost_revocation(1).expect("a row");
+    assert_eq!(row.decision, Some(Decision::Accepted));
+    assert!(row.revocation.describe(&region.state).contains("user/alice"));
+}
+
+#[test]
 fn lost_policy_never_overwrites_a_newer_one() {
     let mut region = region_at(FEATURE_LEVEL);
     let key = region.create(1);
     let backup = region.state.clone();
     run_all(&mut region, [put_policy(key, "lost")]);
-    restore_to(&mut region, backup);
+    let found = backup.revocations_until(&region.state);
+    region.state = backup;
+    restore(&mut region);
+
+    // Only an item that does not hold the fence can meet a newer policy of a single region.
+    region
+        .state
+        .store_lost_revocations(vec![(found[0].clone(), None)]);
     run_all(&mut region, [UNFENCE, put_policy(key, "newer")]);
 
     assert!(region.refusal(settle(1, true)).1.contains("has changed since"));
@@ -209,13 +240,13 @@ fn revocation_in_force_is_hidden_and_removed_after_the_fence() {
 
 #[test]
 fn lost_revocations_are_bounded_and_survive_another_restore() {
-    let item = |number: usize| Revocation::Manual(number.to_string());
+    let item = |number: usize| (Revocation::Manual(number.to_string()), None);
     let mut state = region_at(KEPT_REVOCATIONS_LEVEL).state;
     state.store_lost_revocations(vec![item(0), item(1)]);
     state.store_lost_revocations((1..2 * LOST_REVOCATIONS_MAX).map(item).collect());
 
-    assert_eq!(state.lost_revocation(1), Some(&item(0)));
-    assert_eq!(state.lost_revocation(3), Some(&item(2)));
+    assert_eq!(state.lost_revocation(1).expect("a row").revocation, item(0).0);
+    assert_eq!(state.lost_revocation(3).expect("a row").revocation, item(2).0);
     let last = state.outstanding_revocations(None).last().expect("a row");
     assert_eq!(last.id, LOST_REVOCATIONS_MAX as u64 + 1);
     assert!(last.revocation.describe(&state).contains("only the first"));

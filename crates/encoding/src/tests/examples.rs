@@ -481,6 +481,7 @@ fn region_row() -> Region {
         fenced: true,
         rollback_reporters: BTreeSet::new(),
         dismissed_by: None,
+        restored_copy: None,
         as_of: None,
         restored_at: None,
         backup_required: false,
@@ -584,6 +585,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     let lost = LostRevocation {
         id: 3,
         revocation: Revocation::Key(key()),
+        decision: None,
     };
     rows.push(("lost-revocation", Row::LostRevocation(Arc::new(lost))));
     rows.extend(grants::rows());

@@ -19,7 +19,8 @@ use crate::{
     encode_row_key, encode_sealed_shipment,
 };
 
-const SAMPLES: u64 = 1_000;
+/// Enough that every kind of command is drawn, whatever their number.
+const SAMPLES: u64 = 3_000;
 
 /// Round-trips many random values, and returns the number of distinct kinds among them.
 fn count_round_tripped_kinds<T: Sample + PartialEq + Debug>(

@@ -7,10 +7,10 @@ use kms_domain::model::command::{
     DeleteAlias, DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
     ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse,
     PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses,
-    RecordPredecessor, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup, RestoreBlocks,
-    RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias, SettleAside, SettleLoss,
-    TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion,
-    VoteForMotion,
+    RecordPredecessor, RecordRestoredCopy, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup,
+    RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias,
+    SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks,
+    UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
@@ -60,6 +60,7 @@ sampled! {
     LiftFence { alone }
     RecordDismissal { resolution }
     RecordPredecessor { incarnation }
+    RecordRestoredCopy { incarnation }
     UpdatePeerBlocks { region, store, discard }
     RestoreBlocks { blocks }
     DisableLinkedKey { key, reported }
@@ -205,7 +206,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 113;
+pub(super) const COMMAND_KINDS: usize = 114;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -317,6 +318,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::DisableKmipCopy(_) => 101,
         Command::RecordDismissal(_) => 102,
         Command::RecordPredecessor(_) => 112,
+        Command::RecordRestoredCopy(_) => 113,
         Command::SettleLostRevocation(_) => 104,
         Command::RecoverKey(_) => 105,
         Command::AcceptGrant(_) => 106,
@@ -436,6 +438,7 @@ impl Sample for Command {
             101 => Self::DisableKmipCopy(source.draw()),
             102 => Self::RecordDismissal(source.draw()),
             112 => Self::RecordPredecessor(source.draw()),
+            113 => Self::RecordRestoredCopy(source.draw()),
             104 => Self::SettleLostRevocation(source.draw()),
             105 => Self::RecoverKey(source.draw()),
             106 => Self::AcceptGrant(source.draw()),

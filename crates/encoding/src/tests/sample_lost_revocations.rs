@@ -1,14 +1,15 @@
 //! Random lost revocations.
 
 use kms_domain::model::lost_revocations::{
-    LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState, LostRevocation, Revocation,
-    SettleLostRevocation,
+    Decision, LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState, LostRevocation,
+    NewerIamResource, Revocation, SettleLostRevocation,
 };
 
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
-    LostRevocation { id, revocation }
+    LostRevocation { id, revocation, decision }
+    NewerIamResource { id, arn }
     LostKeyPolicy { key, restored, later }
     LostKeyTag { key, name, restored, later }
     LostAlias { alias, restored, later }
@@ -17,9 +18,15 @@ sampled! {
     SettleLostRevocation { id, applies }
 }
 
+impl Sample for Decision {
+    fn sample(source: &mut Source) -> Self {
+        source.one_of(&[Self::Undecided, Self::Accepted])
+    }
+}
+
 impl Sample for Revocation {
     fn sample(source: &mut Source) -> Self {
-        match source.below(18) {
+        match source.below(20) {
             0 => Self::Key(source.draw()),
             1 => Self::KeyPolicy(source.draw()),
             2 => Self::KeyTag(source.draw()),
@@ -37,6 +44,8 @@ impl Sample for Revocation {
             14 => Self::ProxyCredential(source.draw()),
             15 => Self::Certificates(source.draw()),
             16 => Self::Peer(source.draw()),
+            17 => Self::Grants(source.draw()),
+            18 => Self::NewerIamResource(source.draw()),
             _ => Self::Manual(source.draw()),
         }
     }

@@ -57,7 +57,7 @@ sampled! {
     WaitingMaterial { key, material_id, log_index, is_reimport }
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
-        signing_private_wrapped, alias_revision, fenced, rollback_reporters, dismissed_by, as_of, restored_at,
+        signing_private_wrapped, alias_revision, fenced, rollback_reporters, dismissed_by, restored_copy, as_of, restored_at,
         backup_required, covered_index, covered_at, backup_store, settled_histories, is_witness,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }

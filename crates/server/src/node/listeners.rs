@@ -125,6 +125,10 @@ fn service(running: &Running) -> Arc<Service> {
         clock: &running.clock,
         audit: &running.audit,
         raft_tls: &running.tls.raft,
+        store_checked: running
+            .backups
+            .as_ref()
+            .map(|backups| backups.watch_first_check()),
     }))
 }
 

@@ -136,6 +136,8 @@ fn start_region_tasks(running: &Running, effects: mpsc::Receiver<EmittedEffect>)
     } = running;
 
     if let Some(backups) = running.backups.clone() {
+        // Calls wait for this check, even those that bring the region to the floor.
+        tokio::spawn(Arc::clone(&backups).check_after_start());
         spawn_at_floor(raft, backups.run(running.store_health.clone()));
     }
 

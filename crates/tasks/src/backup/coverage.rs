@@ -128,6 +128,7 @@ impl Backups {
         let is_own = unknown.is_none();
         self.findings.set(Cause::UnknownStore, unknown);
         self.findings.set(Cause::OtherOwner, None);
+        self.findings.set(Cause::Replaced, None);
         self.findings.set(Cause::RolledBack, None);
 
         let base = catalog
@@ -200,30 +201,50 @@ impl Backups {
         let base = catalog.newest_of(region.incarnation, self.creator.now());
         let base_index = base.map_or(region.covered_index, |base| base.head.log_index);
         let chain = self.store.chain_after(region.incarnation, base_index).await?;
-        self.check_not_rolled_back(region, base_index, chain.newest.map(|(segment, _)| segment))
+        self.check_not_rolled_back(region, base, chain.newest.map(|(segment, _)| segment))
             .await?;
         Ok(base.map_or_else(Vec::new, |base| {
             [vec![self.store.file_of(base)], chain.files].concat()
         }))
     }
 
-    async fn check_not_rolled_back(
+    /// Compares the log with the segment `newest`, or else with the backup `base`. Fails if the log lacks its entries,
+    /// and fences the region if the file proves that.
+    pub(super) async fn check_not_rolled_back(
         &self,
         region: &Region,
-        base_index: u64,
+        base: Option<&Backup>,
         newest: Option<Segment>,
     ) -> Result<(), StoreError> {
         let (stored, head) = match newest {
             Some(segment) => (segment.last, self.store.segment_head(segment).await?),
-            None => (base_index, None),
+            None => (
+                base.map_or(region.covered_index, |base| base.head.log_index),
+                None,
+            ),
         };
         let view = self.current_view().await?;
         let own_digest = digest_at(&self.creator.raft, stored).await?;
-        let differs = match head.and_then(|head| head.segment).zip(own_digest) {
-            Some((segment, own)) => segment.last_digest != own,
-            None => self.store.has_rollback_marker(region.incarnation, stored).await?,
-        };
-        if view.applied_index() < Some(stored) || differs {
+        let digests = head.and_then(|head| head.segment).zip(own_digest);
+        let is_shown = view.applied_index() < Some(stored)
+            || digests
+                .as_ref()
+                .is_some_and(|(segment, own)| segment.last_digest != *own);
+
+        if is_shown {
+            let file = match newest {
+                Some(segment) => self.store.find_segment(segment).await?,
+                None => base.map(|base| self.store.file_of(base)),
+            };
+            if let Some(file) = file {
+                Box::pin(self.fence_after_rollback(region, &file)).await;
+            }
+        }
+
+        // The marker fences nothing: it is not signed, and the newest disks may have been put back since.
+        if is_shown
+            || (digests.is_none() && self.store.has_rollback_marker(region.incarnation, stored).await?)
+        {
             self.store.mark_rollback(region.incarnation, stored).await?;
             return Err(StoreError::Refused(
                 Cause::RolledBack,

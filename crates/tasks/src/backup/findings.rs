@@ -11,6 +11,8 @@ pub enum Cause {
     UnknownStore,
     /// The store belongs to another incarnation.
     OtherOwner,
+    /// The store belongs to an incarnation that was restored from this one.
+    Replaced,
     /// The store has entries of this incarnation that the region's log lacks.
     RolledBack,
     /// The region's own store also has a history that is not settled.
@@ -27,9 +29,10 @@ pub enum Cause {
     RehearsalFailed,
 }
 
-const NAMES: [(Cause, &str); 9] = [
+const NAMES: [(Cause, &str); 10] = [
     (Cause::UnknownStore, "unknown_store"),
     (Cause::OtherOwner, "other_owner"),
+    (Cause::Replaced, "replaced"),
     (Cause::RolledBack, "rolled_back"),
     (Cause::OtherHistory, "other_history"),
     (Cause::NotShared, "not_shared"),

@@ -1,7 +1,8 @@
 //! Collects the revocations that the backup store and the audit archive have beyond a restored state.
 
+use super::contents::Origin;
 use kms_domain::State;
-use kms_domain::model::lost_revocations::Revocation;
+use kms_domain::model::lost_revocations::{Decision, Revocation};
 use kms_platform::config::Config;
 use kms_raft::Replay;
 use kms_service::audit::{LogEnd, later_revocations};
@@ -18,6 +19,8 @@ pub(super) struct LaterChanges {
     gaps: Vec<Revocation>,
     /// Whether the backup store has files of the restored incarnation.
     pub(super) has_own_history: bool,
+    /// Whether the operator has chosen the point at which the restore stops.
+    pub(super) has_chosen_end: bool,
 }
 
 impl LaterChanges {
@@ -43,7 +46,12 @@ impl LaterChanges {
     }
 
     /// Returns everything that was found, and adds the calls that only the audit archive has.
-    pub(super) async fn finish(mut self, config: &Config, restored: &Replay) -> Vec<Revocation> {
+    pub(super) async fn finish(
+        mut self,
+        config: &Config,
+        restored: &Replay,
+        origin: &Origin,
+    ) -> Vec<(Revocation, Option<Decision>)> {
         let Some(region) = restored.state.region() else {
             return Vec::new();
         };
@@ -54,10 +62,21 @@ impl LaterChanges {
             self.add_gap("the node's configuration names no store that has the restored incarnation's files");
         }
 
+        // Any older state may have been chosen to undo a mistake. Only a store can show that a file is the newest.
+        let may_be_newest = self.has_own_history || matches!(origin, Origin::Survivor(_));
+        let is_newest =
+            may_be_newest && !self.has_chosen_end && self.examined.is_none() && self.gaps.is_empty();
+
         let end = self.examined.unwrap_or_else(|| end_of(restored));
-        let archived = later_revocations(config, region, end).await;
-        let archived = archived.into_iter().map(Revocation::Manual);
-        self.gaps.into_iter().chain(self.found).chain(archived).collect()
+        let archived = later_revocations(config, &restored.state, end, is_newest).await;
+
+        // A gap names no revocation, so it fails the status but does not hold the fence.
+        let gaps = self.gaps.into_iter().map(|gap| (gap, None));
+        let found = self
+            .found
+            .into_iter()
+            .map(|lost| (lost, Some(Decision::Undecided)));
+        gaps.chain(found).chain(archived).collect()
     }
 }
 

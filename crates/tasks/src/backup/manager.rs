@@ -86,6 +86,8 @@ pub struct Backups {
     pub(super) progress: Progress,
     /// The time of the newest backup that the node knows of.
     pub(super) newest: watch::Sender<Option<Timestamp>>,
+    /// Whether calls need not wait for the check that follows the node's start.
+    pub(super) first_check: watch::Sender<bool>,
     /// Held while a backup is written.
     pub(super) writing: tokio::sync::Mutex<()>,
     /// Held while the store is examined, which may adopt it.
@@ -118,6 +120,7 @@ impl Backups {
             requests: Mutex::default(),
             progress: Progress::default(),
             newest: watch::Sender::new(None),
+            first_check: watch::Sender::new(false),
             writing: tokio::sync::Mutex::new(()),
             examining: tokio::sync::Mutex::new(()),
             requested: Notify::new(),

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How recently a node must have found the store its own to take it back. This spans two inspections.
-const TAKE_BACK_WITHIN: Duration = Duration::from_secs(200);
+pub(super) const TAKE_BACK_WITHIN: Duration = Duration::from_secs(200);
 
 /// The least time between two automatic comparisons with other histories, each of which replays them.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -128,7 +128,20 @@ impl Backups {
             .owned_at
             .is_some_and(|at| at.elapsed() < TAKE_BACK_WITHIN);
         if foreign.is_firm || !was_running || catalog.of(region.incarnation).next().is_none() {
-            return Err(self.other_owner(format!("incarnation {}", foreign.owner)));
+            if self
+                .store
+                .restored_from(foreign.owner, region.incarnation)
+                .await?
+                .is_none()
+            {
+                return Err(self.other_owner(format!("incarnation {}", foreign.owner)));
+            }
+            let text = format!(
+                "{} belongs to incarnation {}, which is a restored copy of this region",
+                self.store.location(),
+                foreign.owner
+            );
+            return Err(StoreError::Refused(Cause::Replaced, text));
         }
         tracing::warn!(copy = %foreign.owner, "a copy of this region has claimed its backup store; taking it back");
         self.mark(region, store, true).await.map(drop)
@@ -264,6 +277,8 @@ impl Backups {
 
     /// Returns the name of the marker's object.
     async fn mark(&self, region: &Region, store: &AdoptedStore, is_firm: bool) -> Result<String, StoreError> {
+        // Old nodes that find the marker must find this record too.
+        self.store.put_origin(region).await?;
         self.store
             .put_marker(Marker {
                 id: store.id,

@@ -104,6 +104,7 @@ async fn replay_log(
         ));
     }
 
+    contents.later.has_chosen_end = until.is_some();
     let mut replayer = Replayer {
         region,
         root: contents.keyring.root(),

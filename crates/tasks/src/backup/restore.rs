@@ -5,9 +5,10 @@ use super::contents::{Contents, ContentsError, Origin};
 use super::seal_changes::restore_seals;
 use super::store::settle;
 use kms_crypto::wrap::RootKeyId;
-use kms_domain::State;
 use kms_domain::model::backup::SettledHistory;
+use kms_domain::model::command::SettleLostRevocation;
 use kms_domain::vocabulary::Timestamp;
+use kms_domain::{Command, Proposal, State};
 use kms_keyring::seal::offline::seals_of;
 use kms_platform::config::Config;
 use kms_platform::data_folder::{log_options, owner};
@@ -15,7 +16,7 @@ use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
 use kms_seal::Seal;
 use kms_service::audit;
 use kms_storage::DataFolder;
-use kms_text::count;
+use kms_text::{count, escape_for_terminal};
 
 /// A summary of a completed restore.
 #[derive(Debug)]
@@ -61,7 +62,7 @@ pub async fn restore(
         mut settled,
         later,
     } = contents;
-    let lost_revocations = later.finish(config, &replay).await;
+    let lost_revocations = later.finish(config, &replay, &origin).await;
     let mut state = replay.state;
     let log_index = replay.last.index;
     let members = replay.members;
@@ -94,6 +95,7 @@ pub async fn restore(
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
     state.store_lost_revocations(lost_revocations);
+    let applied = apply_accepted_revocations(&mut state, log_index, now);
 
     let disk = DataFolder::begin_restore(
         &config.data_dir,
@@ -115,7 +117,7 @@ pub async fn restore(
         keys: state.key_count(),
         node_id: config.node_id,
         has_peers: state.peers().next().is_some(),
-        access_warning: access_warning(&state),
+        access_warning: access_warning(&state, &applied),
         root_key: root.id(),
         seals: node.list()?.into_iter().filter(is_of_root).collect(),
         seal_notes,
@@ -142,7 +144,31 @@ fn check_node_id_is_unused(node_id: NodeId, free: NodeId) -> Result<(), Contents
     Ok(())
 }
 
-fn access_warning(state: &State) -> String {
+/// Applies the revocations that need no operator, and describes them. The leader applies those that must wait for a peer.
+fn apply_accepted_revocations(state: &mut State, log_index: u64, now: Timestamp) -> Vec<String> {
+    let accepted: Vec<_> = state.accepted_revocations().cloned().collect();
+    let mut applied = Vec::new();
+    for row in accepted {
+        if row.revocation.obstacle(state).is_some() {
+            continue;
+        }
+        let description = row.revocation.describe(state);
+        let command = Command::SettleLostRevocation(SettleLostRevocation {
+            id: row.id,
+            applies: true,
+        });
+        if state
+            .apply(log_index, &Proposal::internal(now, command))
+            .result
+            .is_ok()
+        {
+            applied.push(description);
+        }
+    }
+    applied
+}
+
+fn access_warning(state: &State, applied: &[String]) -> String {
     let mut lines =
         vec!["Warning: access that was revoked after this state was saved is in force again.".to_owned()];
     lines.extend(state.restored_access().iter().map(|access| {
@@ -162,11 +188,23 @@ fn access_warning(state: &State) -> String {
     };
     lines.push(format!("{blocks} `kmsctl disaster review` lists all this again."));
 
+    if !applied.is_empty() {
+        let revocations = count(applied.len(), "revocation");
+        lines.push(format!(
+            "\nApplied {revocations} that only the audit archive had:"
+        ));
+        lines.extend(
+            applied
+                .iter()
+                .map(|action| format!("  {}", escape_for_terminal(action))),
+        );
+    }
+
     let lost = state.outstanding_revocations(None).count();
     if lost > 0 {
         lines.push(format!(
-            "\nThe list of lost revocations has {}. `kmsctl disaster revocations list` shows it, and `kmsctl \
-             status` fails until each item is applied or discarded.",
+            "\nThe list of lost revocations has {}. `kmsctl disaster revocations list` shows it. Apply or \
+             discard each item before you lift the fence.",
             count(lost, "item")
         ));
     }

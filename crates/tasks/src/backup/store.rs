@@ -6,6 +6,7 @@
 mod catalog;
 mod histories;
 mod marker;
+mod origin;
 mod retention;
 mod segments;
 

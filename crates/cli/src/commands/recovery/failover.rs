@@ -196,7 +196,7 @@ impl DisasterCommand {
         match self {
             Self::Promote(promote) => promote.run(session).await,
             Self::Readmit(readmit) => {
-                lost_revocations::show(lost_revocations::connect_to(session, &readmit.region)).await;
+                lost_revocations::require_decisions(session, &readmit.region).await?;
                 readmit.promote().run(session).await
             }
             Self::Revocations(command) => command.run(session).await,

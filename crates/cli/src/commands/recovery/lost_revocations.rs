@@ -24,6 +24,7 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 const COLUMNS: &[Column] = &[
     ("ID", "/Id"),
     ("CAN GRANT", "/CanGrant"),
+    ("ACCEPTED", "/Accepted"),
     ("ACTION", "/Action"),
     ("NOTE", "/Obstacle"),
 ];
@@ -35,6 +36,7 @@ pub(crate) enum RevocationsCommand {
     List(Page),
     /// Make lost revocations again; a deleted key or a destroyed KMIP object is only disabled
     #[command(after_help = "\
+An item whose key or identity the restored region lacks is accepted, and applied if a peer sends it.
 Exits with status 5 if some items cannot be applied. They stay listed, with a note that says what to do.")]
     Apply(Selection),
     /// Permanently discard lost revocations, and keep the access that they took away
@@ -99,7 +101,11 @@ impl Selection {
         let value = message::of(&response);
         output::print(session.format(), &value, || {
             let verb = if apply { "applied" } else { "discarded" };
-            let done = format!("{verb} {}", count(response.settled.len(), "revocation"));
+            let waiting = response.settled.iter().filter(|item| item.accepted).count();
+            let mut done = format!("{verb} {}", count(response.settled.len() - waiting, "revocation"));
+            if waiting > 0 {
+                done = format!("{done}, and accepted {waiting} for the readmission");
+            }
             match pages::rows(&value, "Left") {
                 [] => done,
                 left => format!("{done}; not applied:\n\n{}", output::list(left, COLUMNS)),
@@ -127,34 +133,53 @@ async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
 }
 
 /// Shows a restored region's lost revocations on standard error, so that they appear even with `--yes` or
-/// JSON output. A failure is only a warning, because it must not prevent a recovery.
-pub(crate) async fn show(connection: Result<Connection, Failure>) {
+/// JSON output. A failure is only a warning, because the region's fence waits for them anyway.
+///
+/// Returns the number of items that an operator could apply now, and has not decided.
+pub(crate) async fn show(connection: Result<Connection, Failure>) -> usize {
     let response = match connection {
         Ok(connection) => fetch(&connection, &Page::ALL).await,
         Err(failure) => Err(failure),
     };
-
-    let text = match response
-        .as_ref()
-        .map(|response| pages::rows(response, "Revocations"))
-    {
-        Ok([]) => return,
-        Ok(rows) => format!(
-            "The restore has undone these revocations. Callers have that access from the moment the fence is \
-             lifted until you run `kmsctl disaster revocations apply` in the restored region.\n\n{}\n",
-            output::list(rows, COLUMNS)
-        ),
-        Err(failure) => format!(
-            "warning: cannot list the lost revocations, so run `kmsctl disaster revocations list` in the \
-             restored region: {failure}"
-        ),
+    let response = match response {
+        Ok(response) => response,
+        Err(failure) => {
+            output::print_stderr(&format!(
+                "warning: cannot list the lost revocations, so run `kmsctl disaster revocations list` in the \
+                 restored region: {failure}"
+            ));
+            return 0;
+        }
     };
-    output::print_stderr(&text);
+
+    let rows = pages::rows(&response, "Revocations");
+    if !rows.is_empty() {
+        output::print_stderr(&format!(
+            "The restore has undone these revocations. Settle them with `kmsctl disaster revocations apply` or \
+             `discard` in the restored region.\n\n{}\n",
+            output::list(rows, COLUMNS)
+        ));
+    }
+    let is_undecided =
+        |row: &&Value| row["HoldsFence"] == true && row["Accepted"] != true && row["Obstacle"].is_null();
+    rows.iter().filter(is_undecided).count()
+}
+
+/// Shows the lost revocations of a region that is about to join the council again, and fails if some are undecided. Its
+/// keys then get other primaries, so it could no longer apply their policies, tags and aliases.
+pub(crate) async fn require_decisions(session: &Session, region: &str) -> Result<(), Failure> {
+    match show(connect_to(session, region)).await {
+        0 => Ok(()),
+        undecided => Err(Failure::Undecided(format!(
+            "{region} has {} to apply or discard first; nothing was changed",
+            count(undecided, "lost revocation")
+        ))),
+    }
 }
 
 /// Connects to a region through the context of that name, or else through another operator context of the
 /// region.
-pub(crate) fn connect_to(session: &Session, region: &str) -> Result<Connection, Failure> {
+fn connect_to(session: &Session, region: &str) -> Result<Connection, Failure> {
     let contexts = session.config().contexts.iter();
     let of_region = contexts.filter(|(_, context)| {
         context.region.as_deref() == Some(region) && !context.admin_endpoints.is_empty()

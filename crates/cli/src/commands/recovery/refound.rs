@@ -62,7 +62,7 @@ impl Refound {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
         if !changes_nothing {
-            self.show_lost_revocations(session).await;
+            self.check_lost_revocations(session).await?;
             confirm(DATA_LOSS_WARNING, self.yes)?;
         }
         let request = RefoundCouncilRequest {
@@ -82,7 +82,7 @@ impl Refound {
     }
 
     /// Shows what each region's restore has undone, because the command lifts all their fences.
-    async fn show_lost_revocations(&self, session: &Session) {
+    async fn check_lost_revocations(&self, session: &Session) -> Result<(), Failure> {
         let contexts = session.config().contexts.values();
         let regions: BTreeSet<&String> = contexts.filter_map(|context| context.region.as_ref()).collect();
         for region in regions
@@ -90,8 +90,9 @@ impl Refound {
             .filter(|region| !self.without.contains(region))
         {
             output::print_stderr(&format!("Checking {region} for lost revocations."));
-            lost_revocations::show(lost_revocations::connect_to(session, region)).await;
+            lost_revocations::require_decisions(session, region).await?;
         }
+        Ok(())
     }
 
     /// Describes the outcome and the operator's next step.

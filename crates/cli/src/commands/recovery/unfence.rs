@@ -19,7 +19,8 @@ use crate::{json as message, output};
 #[command(after_help = "\
 A fenced region uses no keys. It lifts the fence automatically once it has been readmitted and has caught
 up with the other regions. Use --dry-run to see what it is waiting for. After a restore, --dry-run also
-lists the revocations that the audit archive has and the backup lacks.")]
+lists the revocations that the audit archive has and the backup lacks. No option lifts the fence before
+each lost revocation is applied or discarded: see `kmsctl disaster revocations`.")]
 pub(crate) struct Unfence {
     /// Only show what the region is waiting for and how old its state is
     #[arg(long)]
@@ -107,6 +108,12 @@ fn fence_table(response: &Value) -> String {
 
 /// Describes the changes that may be lost if the region resumes from its restored state.
 fn warning(response: &LiftFenceResponse) -> String {
+    if response.is_replaced {
+        return "This region was restored on other nodes. Unless that was for practice, these are its old nodes, \
+                and would admit every caller that the restored region has revoked."
+            .to_owned();
+    }
+
     let value = message::of(response);
     let text = format!(
         "The region will resume from its state as of {}. Later changes that no other region has may be lost: \

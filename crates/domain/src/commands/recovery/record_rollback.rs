@@ -3,7 +3,7 @@
 
 use crate::commands::Outcome;
 use crate::feature_level::SIGNED_ROLLBACK_LEVEL;
-use crate::model::command::RecordDismissal;
+use crate::model::command::{RecordDismissal, RecordRestoredCopy};
 use crate::model::rows::{Region, Row};
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
@@ -45,5 +45,19 @@ pub(crate) fn dismissal(state: &State, command: &RecordDismissal) -> Outcome {
 
     let mut changes = Changes::none();
     changes.put(Row::Region(Arc::new(region)));
+    Ok((Reply::Done, changes))
+}
+
+/// Fences a region that a restore seems to have replaced. It counts as rolled back, but an operator can lift this fence,
+/// because the restore may have been for practice. An existing fence keeps its own, stricter cause.
+pub(crate) fn restored_copy(state: &State, command: &RecordRestoredCopy) -> Outcome {
+    let mut region = current_region(state)?.clone();
+    let mut changes = Changes::none();
+    if !region.fenced {
+        region.fenced = true;
+        region.rollback_reporters.insert(region.name.clone());
+        region.restored_copy = Some(command.incarnation);
+        changes.put(Row::Region(Arc::new(region)));
+    }
     Ok((Reply::Done, changes))
 }

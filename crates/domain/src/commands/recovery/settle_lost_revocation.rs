@@ -3,12 +3,15 @@
 use crate::commands::Outcome;
 use crate::commands::dispatch::dispatch;
 use crate::commands::identities::put_iam_resource;
-use crate::feature_level::IDENTIFIED_STATUS_LEVEL;
+use crate::feature_level::{DECIDED_REVOCATIONS_LEVEL, IDENTIFIED_STATUS_LEVEL};
+use crate::model::command::SetAlias;
 use crate::model::key::{Key, KeyName};
-use crate::model::lost_revocations::{Revocation, SettleLostRevocation};
+use crate::model::lost_revocations::{Decision, LostRevocation, Revocation, SettleLostRevocation};
 use crate::model::setting::{Setting, Value};
+use crate::multi_region::grants::end_range;
 use crate::multi_region::keys::linking::keep_linked;
 use crate::multi_region::merging::keys::write_settings;
+use crate::recovery::lost_revocations::former_home::as_former_home;
 use crate::recovery::lost_revocations::remedy::Remedy;
 use crate::rules::fenced_disables::may_be_replaced;
 use crate::rules::identities::may_revoke_while_fenced;
@@ -16,24 +19,46 @@ use crate::vocabulary::Timestamp;
 use crate::{Changes, Command, KmsError, Proposal, Reply, Row, RowKey, State};
 use std::sync::Arc;
 
-/// Removes the row, unless it is to be applied and that fails. Does nothing if it is already settled.
+/// Removes the row, unless it is to be applied and that fails. Behind the fence, a revocation that cannot be applied
+/// yet stays as accepted. Does nothing if it is already settled.
 pub(crate) fn handle(state: &State, proposal: &Proposal, command: &SettleLostRevocation) -> Outcome {
-    let applied = state.lost_revocation(command.id).filter(|_| command.applies);
-    let mut changes = match applied {
-        Some(revocation) => apply(state, proposal.time, revocation)?,
-        None => Changes::none(),
+    let Some(row) = state.lost_revocation(command.id).filter(|_| command.applies) else {
+        let mut changes = Changes::none();
+        changes.remove(RowKey::LostRevocation(command.id));
+        return Ok((Reply::Done, changes));
     };
 
-    // The row is hidden while it is in force. It must show again if a partner's record undoes it.
-    let key = applied
-        .and_then(Revocation::key)
-        .and_then(|name| state.key(&name));
-    let may_be_undone =
-        key.is_some_and(|key| may_be_replaced(state, key)) && state.has_level(IDENTIFIED_STATUS_LEVEL);
-    if !may_be_undone {
+    let (mut changes, is_kept) = match apply(state, proposal.time, &row.revocation) {
+        Ok(changes) => (
+            changes,
+            row.is_awaited(state) || may_be_undone(state, &row.revocation),
+        ),
+        Err(_) if row.can_wait(state) => (Changes::none(), true),
+        Err(error) => return Err(error),
+    };
+
+    if !is_kept {
         changes.remove(RowKey::LostRevocation(command.id));
+    } else if row.decision.is_some() {
+        changes.put(Row::LostRevocation(Arc::new(LostRevocation {
+            decision: Some(Decision::Accepted),
+            ..row.clone()
+        })));
     }
     Ok((Reply::Done, changes))
+}
+
+/// Whether a partner's record may undo the revocation. Its row then stays, hidden while it is in force.
+fn may_be_undone(state: &State, revocation: &Revocation) -> bool {
+    let key = revocation.key().and_then(|name| state.key(&name));
+    key.is_some_and(|key| may_be_replaced(state, key)) && state.has_level(IDENTIFIED_STATUS_LEVEL)
+}
+
+impl LostRevocation {
+    /// Whether the region can accept this revocation now, and keep trying to apply it while it stays fenced.
+    pub fn can_wait(&self, state: &State) -> bool {
+        self.holds_fence(state) && matches!(self.revocation.remedy(state), Some(Remedy::Run(_)))
+    }
 }
 
 impl Revocation {
@@ -57,13 +82,18 @@ impl Revocation {
         let error = apply(state, state.log_time(), self).err()?;
         let advice = match state.check_fence() {
             Ok(()) => "apply the earlier items first, or make the change by hand",
-            Err(_) => "apply it again after the earlier items, or once the fence is lifted",
+            Err(_) => {
+                "apply the earlier items first, or make the change at the site that manages it, or discard it"
+            }
         };
         Some(format!("{advice} ({error})"))
     }
 }
 
 fn apply(state: &State, time: Timestamp, revocation: &Revocation) -> Result<Changes, KmsError> {
+    let as_former_home = revocation.identity().and_then(|id| as_former_home(state, id));
+    let state = as_former_home.as_ref().unwrap_or(state);
+
     let command = match revocation.remedy(state) {
         None => return Ok(Changes::none()),
         Some(Remedy::Manual(advice)) => return Err(KmsError::Validation(advice.to_owned())),
@@ -87,6 +117,10 @@ fn apply(state: &State, time: Timestamp, revocation: &Revocation) -> Result<Chan
     let proposal = Proposal::internal(time, command);
     let (_, mut changes) = dispatch(&view, &proposal)?;
     keep_linked(state, &proposal.command, &mut changes)?;
+    if let Revocation::Grants(range) = revocation {
+        // The command has ended the first live grant, and invalidated the key's guards.
+        end_range(state, &mut changes, *range);
+    }
 
     // A change of an alias also writes the region's row, which must keep its fence.
     if let Some(Some(Row::Region(region))) = changes.pending(&RowKey::Region) {
@@ -124,6 +158,9 @@ fn apply_to_shared_row(state: &State, command: &Command) -> Option<Outcome> {
                 None,
             )
         }
+        Command::UpdateAlias(set) if state.has_level(DECIDED_REVOCATIONS_LEVEL) => {
+            return move_shared_alias(state, set);
+        }
         Command::ChangeKmipObject(change) => (
             change.key,
             Setting::KmipState,
@@ -132,14 +169,42 @@ fn apply_to_shared_row(state: &State, command: &Command) -> Option<Outcome> {
         _ => return None,
     };
 
-    let held = state
-        .key(&name)
-        .filter(|key| key.shares_settings() && !key.is_replica())?;
+    let held = managed_key(state, &name)?;
     let mut key = Key::clone(held);
     key.set(&setting, value);
 
     let mut changes = Changes::none();
     Some(write_settings(state, &mut changes, held, key).map(|reply| (reply, changes)))
+}
+
+/// The key, if its copies share its settings and this one was their primary in the backup.
+fn managed_key<'a>(state: &'a State, name: &KeyName) -> Option<&'a Arc<Key>> {
+    state
+        .key(name)
+        .filter(|key| key.shares_settings() && !key.is_replica())
+}
+
+/// Like [`apply_to_shared_row`], for an alias that moves between two such keys. The new key asks for the alias first,
+/// so that the old one passes it on.
+fn move_shared_alias(state: &State, set: &SetAlias) -> Option<Outcome> {
+    let account = set.key.account;
+    let key_id = state.alias(account, &set.alias)?.key_id;
+    let steps = [
+        (managed_key(state, &set.key)?, Some(Value::Present)),
+        (managed_key(state, &KeyName { account, key_id })?, None),
+    ];
+
+    let mut view = state.clone();
+    let mut changes = Changes::none();
+    for (held, value) in steps {
+        let mut key = Key::clone(held);
+        key.set(&Setting::Alias(set.alias.clone()), value);
+        if let Err(error) = write_settings(&view, &mut changes, held, key) {
+            return Some(Err(error));
+        }
+        view.write(changes.clone().into_parts().0);
+    }
+    Some(Ok((Reply::Done, changes)))
 }
 
 /// Whether the revocation changes a key's policy, tag or alias that no other region follows.

@@ -36,6 +36,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         fenced: false,
         rollback_reporters: Default::default(),
         dismissed_by: None,
+        restored_copy: None,
         as_of: None,
         restored_at: None,
         backup_required: false,

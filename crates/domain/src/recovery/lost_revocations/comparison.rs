@@ -7,7 +7,7 @@ use crate::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
 use crate::model::key::{Alias, Key, KeyName, Material};
 use crate::model::kmip::KmipObject;
 use crate::model::lost_revocations::{LostAlias, LostKeyPolicy, LostKeyTag, LostKmipState, Revocation};
-use crate::model::multi_region::RecordId;
+use crate::model::multi_region::{RecordId, Tombstone};
 use crate::model::protection::ProtectedAccount;
 use crate::model::proxy_store::{OfferedKey, ProxyStore};
 use crate::{Row, State};
@@ -51,6 +51,7 @@ impl Comparison<'_> {
     fn row(&mut self, row: &Row, is_removed: bool) {
         match row {
             Row::Key(key) => self.key(key, is_removed),
+            Row::Tombstone(ended) => self.tombstone(ended),
             Row::Material(material) => self.material(material),
             Row::Alias(alias) => self.alias(alias, is_removed),
             Row::Grant(grant) => {
@@ -107,7 +108,6 @@ impl Comparison<'_> {
             Row::Region(_)
             | Row::WrappingKey(_)
             | Row::HpkeKey(_)
-            | Row::Tombstone(_)
             | Row::Outbox(_)
             | Row::Answer(_)
             | Row::ImportParameters(_)
@@ -157,7 +157,8 @@ impl Comparison<'_> {
             self.key_settings(restored, key);
         }
 
-        let is_managed = key.shares_settings() && !key.is_replica();
+        // The settings of a deleted key allow nothing.
+        let is_managed = key.shares_settings() && !key.is_replica() && !is_deleted;
         if is_managed && restored.is_none_or(|held| key.version().has_reverted_edits(&held.version())) {
             self.check_peers(key.name.into(), &format!("key {}", key.name));
         }
@@ -165,19 +166,24 @@ impl Comparison<'_> {
 
     /// Reports revoked grants that a peer may bring back, because they are newer than the restored state.
     fn ended_grants(&mut self, range: &EndedGrants) {
-        let EndedGrants { key, first, last } = *range;
+        let EndedGrants { key, last, .. } = *range;
         let is_known =
             self.restored.grant(&key, &last).is_some() || self.restored.ended_range(key, last).is_some();
 
         let later = self.later;
         let is_unsent = later.peers().any(|peer| later.is_range_queued(&peer.name, range));
 
-        if is_unsent && !is_known {
-            self.found.push(Revocation::Manual(format!(
-                "After the readmission, revoke any grant of key {key} with an id from {first} to {last}, because \
-                 its revocation had not reached every peer"
-            )));
-        }
+        self.add_if(is_unsent && !is_known, Revocation::Grants(*range));
+    }
+
+    /// Reports a protected key that was created and erased in between, so that neither state has it. A peer that
+    /// missed the deletion would bring it back. An ordinary multi-Region key outlives all its replicas.
+    fn tombstone(&mut self, ended: &Tombstone) {
+        let name = ended.key;
+        let is_in_neither = self.restored.key(&name).is_none() && self.later.key(&name).is_none();
+        let is_news = !self.restored.was_destroyed(&name, &ended.stamp);
+        let is_erased = !name.key_id.is_multi_region() && self.later.was_destroyed(&name, &ended.stamp);
+        self.add_if(is_in_neither && is_news && is_erased, Revocation::Key(name));
     }
 
     /// Reports a record whose changes the comparison cannot show, if a peer may have only some of them. The
@@ -189,8 +195,8 @@ impl Comparison<'_> {
             .any(|peer| later.outbox_row(&peer.name, &record).is_some())
         {
             self.found.push(Revocation::Manual(format!(
-                "Check the policies and tags of {name} after the readmission, because its last change had \
-                 not reached every peer"
+                "Check the policies and tags of {name} at the other sites, because its last change had not \
+                 reached every peer"
             )));
         }
     }

@@ -20,6 +20,10 @@ impl Revocation {
                 None => format!("Delete {} of key {}", lost.alias, lost.restored),
             },
             Self::Grant(end) => format!("Revoke grant {} of key {}", end.id, end.key),
+            Self::Grants(range) => format!(
+                "Revoke the grants of key {} with ids from {} to {}",
+                range.key, range.first, range.last
+            ),
             Self::KmipValue(key) => format!("Disable KMIP object {key}, which was destroyed"),
             Self::KmipState(lost) => match lost.later.compromise_date {
                 Some(_) => format!("Mark KMIP object {} as compromised", lost.key),
@@ -30,6 +34,7 @@ impl Revocation {
             Self::DeletedAccessKey(id) => format!("Delete access key {id}"),
             Self::IamSetting(lost) => iam::describe(state, lost),
             Self::IamResource(id) => format!("Delete {}", iam::name_of(state, id)),
+            Self::NewerIamResource(lost) => format!("Delete {}", lost.arn),
             Self::Block(block) => {
                 let name = match block.of {
                     IdentityId::IamResource(id) => iam::name_of(state, &id),

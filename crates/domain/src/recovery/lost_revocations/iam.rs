@@ -2,7 +2,7 @@
 
 use super::remedy::{Remedy, replace};
 use crate::model::iam::IamResource;
-use crate::model::lost_revocations::{LostIamSetting, Revocation};
+use crate::model::lost_revocations::{LostIamSetting, NewerIamResource, Revocation};
 use crate::model::setting::{Setting, Value, differences};
 use crate::rules::restrictions::restricts;
 use crate::vocabulary::IamId;
@@ -10,11 +10,14 @@ use crate::{Command, State};
 
 /// Lists the revocations that lead from the restored version of a resource to `row`, which is in `later`.
 pub(super) fn compare(restored: &State, later: &State, row: &IamResource) -> Vec<Revocation> {
-    if row.deleted {
-        return vec![Revocation::IamResource(row.id)];
-    }
-    let Some(held) = restored.iam_resource(&row.id) else {
-        return Vec::new();
+    let held = match restored.iam_resource(&row.id) {
+        Some(_) if row.deleted => return vec![Revocation::IamResource(row.id)],
+        Some(held) => held,
+        None if row.deleted => {
+            let (id, arn) = (row.id, row.arn());
+            return vec![Revocation::NewerIamResource(NewerIamResource { id, arn })];
+        }
+        None => return Vec::new(),
     };
 
     let before = held.settings();

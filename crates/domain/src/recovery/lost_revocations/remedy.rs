@@ -2,12 +2,12 @@
 
 use super::iam;
 use crate::model::command::{
-    ChangeKmipObject, DeleteAlias, OfferKey, PutKeyPolicy, PutRevocationList, SetAccessKeyStatus,
+    ChangeKmipObject, DeleteAlias, EndGrant, OfferKey, PutKeyPolicy, PutRevocationList, SetAccessKeyStatus,
     SetAccountStatus, SetAlias, TagResource, UntagResource, WithdrawKey,
 };
-use crate::model::identity::{AccessKeyStatus, AccountStatus};
+use crate::model::identity::{AccessKeyStatus, AccountStatus, IdentityId};
 use crate::model::kmip::KmipObject;
-use crate::model::lost_revocations::{LostAlias, LostKeyTag, LostKmipState, Revocation};
+use crate::model::lost_revocations::{LostAlias, LostKeyTag, LostKmipState, NewerIamResource, Revocation};
 use crate::model::proxy_store::OfferedKey;
 use crate::vocabulary::KmipState;
 use crate::{Command, State};
@@ -26,6 +26,30 @@ impl Revocation {
         self.remedy(state).is_some()
     }
 
+    /// The identity that applying it changes.
+    pub(crate) fn identity(&self) -> Option<IdentityId> {
+        match self {
+            Self::Account(id) => Some(IdentityId::Account(*id)),
+            Self::InactiveAccessKey(id) | Self::DeletedAccessKey(id) => Some(IdentityId::AccessKey(*id)),
+            Self::IamSetting(lost) => Some(IdentityId::IamResource(lost.id)),
+            Self::IamResource(id) | Self::NewerIamResource(NewerIamResource { id, .. }) => {
+                Some(IdentityId::IamResource(*id))
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether it concerns something that is newer than `state`. Any grant of a range may still be missing.
+    pub(crate) fn lacks_subject(&self, state: &State) -> bool {
+        match self {
+            Self::Key(key) | Self::KmipValue(key) => state.key(key).is_none(),
+            Self::KmipState(lost) => state.key(&lost.key).is_none(),
+            Self::Grants(_) => true,
+            Self::Block(block) => state.home_row(block.of).is_none(),
+            _ => self.identity().is_some_and(|id| state.home_row(id).is_none()),
+        }
+    }
+
     /// Whether applying it can also grant access, because it writes a setting, removes a Deny statement, or
     /// removes a tag or an alias that such a statement may test.
     pub fn can_grant(&self, state: &State) -> bool {
@@ -34,12 +58,14 @@ impl Revocation {
             Self::IamSetting(change) => iam::can_grant(state, change),
             Self::Key(_)
             | Self::Grant(_)
+            | Self::Grants(_)
             | Self::KmipValue(_)
             | Self::KmipState(_)
             | Self::Account(_)
             | Self::InactiveAccessKey(_)
             | Self::DeletedAccessKey(_)
             | Self::IamResource(_)
+            | Self::NewerIamResource(_)
             | Self::Block(_)
             | Self::Offer(_)
             | Self::ProxyCredential(_)
@@ -70,6 +96,13 @@ impl Revocation {
                 state.grant(&end.key, &end.id).is_some(),
                 Command::EndGrant(end.clone()),
             ),
+            Self::Grants(range) => {
+                let mut live = state
+                    .grants
+                    .range((range.key, range.first)..=(range.key, range.last));
+                let (&(key, id), _) = live.next()?;
+                run_if(true, Command::EndGrant(EndGrant { key, id }))
+            }
             Self::KmipValue(name) => {
                 let key = state.key(name)?;
                 let is_served = key.deletion.is_none() && !key.is_disabled_kmip_object();
@@ -103,7 +136,7 @@ impl Revocation {
                 Command::DeleteAccessKey(*id),
             ),
             Self::IamSetting(lost) => iam::remedy(state, lost),
-            Self::IamResource(id) => {
+            Self::IamResource(id) | Self::NewerIamResource(NewerIamResource { id, .. }) => {
                 let row = state.iam_resource(id)?;
                 run_if(!row.deleted, Command::PutIamResource(Box::new(row.ended())))
             }

@@ -155,7 +155,7 @@ fn lost_revocation_disables_an_unconverted_key_only_if_it_is_applied() {
         world.restore(0, &ordinary);
         world.regions[0]
             .state
-            .store_lost_revocations(vec![Revocation::Key(key)]);
+            .store_lost_revocations(vec![(Revocation::Key(key), None)]);
         if is_applied {
             let apply = SettleLostRevocation { id: 1, applies: true };
             world
@@ -174,6 +174,19 @@ fn lost_revocation_disables_an_unconverted_key_only_if_it_is_applied() {
         let listed = world.regions[0].state.outstanding_revocations(None).count();
         assert_eq!(listed, usize::from(!is_applied));
     }
+}
+
+#[test]
+fn erased_key_that_neither_state_has_is_a_lost_revocation() {
+    let (mut world, key, [empty, ..]) = protected();
+    delete(&mut world, 0, &key);
+    world.converge();
+    pass_a_month(&mut world);
+    assert_eq!(states(&world, &key), [None; 2]);
+
+    let later = &world.regions[0].state;
+    assert_eq!(empty.revocations_until(later), [Revocation::Key(key)]);
+    assert_eq!(later.revocations_until(later), []);
 }
 
 #[test]

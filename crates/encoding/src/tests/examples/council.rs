@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use kms_domain::model::command::{
     AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RecordDismissal,
-    RecordPredecessor, RemakeReplicas, SettleAside, SettleDisputes, SettleLoss, TakeHomes, VoteForMotion,
+    RecordPredecessor, RecordRestoredCopy, RemakeReplicas, SettleAside, SettleDisputes, SettleLoss,
+    TakeHomes, VoteForMotion,
 };
 use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
 use kms_domain::model::identity::IdentityId;
@@ -340,6 +341,12 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
         (
             "record-dismissal",
             Command::RecordDismissal(RecordDismissal { resolution: 3 }),
+        ),
+        (
+            "record-restored-copy",
+            Command::RecordRestoredCopy(RecordRestoredCopy {
+                incarnation: Incarnation([0x5a; 16]),
+            }),
         ),
         (
             "record-predecessor",

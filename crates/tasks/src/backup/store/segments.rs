@@ -154,6 +154,18 @@ impl BackupStore {
         }
     }
 
+    /// Looks up the size of a segment. Returns `None` if it is gone.
+    pub(in crate::backup) async fn find_segment(
+        &self,
+        wanted: Segment,
+    ) -> Result<Option<StoredFile>, StoreError> {
+        let page = self
+            .segments_after(wanted.incarnation, wanted.last.saturating_sub(1))
+            .await?;
+        let found = page.iter().find(|(segment, _)| *segment == wanted);
+        Ok(found.map(|(_, entry)| self.segment_file(wanted, entry.bytes)))
+    }
+
     pub(crate) async fn download(&self, segment: Segment) -> kms_object_store::Result<Download> {
         self.store.reader(&self.path(segment)).await
     }

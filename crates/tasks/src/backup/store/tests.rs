@@ -51,6 +51,7 @@ fn region() -> Region {
         fenced: false,
         rollback_reporters: Default::default(),
         dismissed_by: None,
+        restored_copy: None,
         as_of: None,
         restored_at: None,
         backup_required: true,

@@ -10,6 +10,7 @@ use crate::simulation::harness::world::World;
 use crate::simulation::recovery::failover::promote;
 use kms_domain::messages::AnyShipment;
 use kms_domain::model::command::{SetAlias, SettleDisputes, SettleLostRevocation};
+use kms_domain::model::lost_revocations::Decision;
 use kms_domain::model::multi_region::{IdentityRecord, IdentityShipment, Shipment, ShipmentBody};
 use kms_domain::model::setting::{Setting, Value};
 use kms_domain::vocabulary::{IamId, IamKind};
@@ -445,7 +446,8 @@ fn lost_revocations_that_are_applied_behind_the_fence_reach_the_partner() {
 
     restore(&mut world, 0, &backup);
     let region = &mut world.regions[0];
-    region.state.store_lost_revocations(lost);
+    let undecided = lost.into_iter().map(|lost| (lost, Some(Decision::Undecided)));
+    region.state.store_lost_revocations(undecided.collect());
     // A recorded log cannot produce these rows, so it continues from a snapshot that has them.
     region.restores.insert(region.log.len(), region.state.clone());
     for id in 1..=removed.len() as u64 {
