@@ -7,6 +7,7 @@ mod disputes;
 mod grants;
 mod histories;
 mod imports;
+mod restores;
 mod sites;
 mod successor;
 

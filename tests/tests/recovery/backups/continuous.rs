@@ -7,6 +7,7 @@ mod disaster;
 mod histories;
 mod identity;
 mod outage;
+mod outdated;
 mod replay;
 
 use super::LOST;

@@ -16,6 +16,7 @@ async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
     let links = RegionLinks::between(&cluster).await?;
     let key = create_key(&mut any_kms(&cluster, LOST)?, true).await?;
     replicate(&cluster, LOST, OTHER, &key).await?;
+    let credentials = cluster.create_administrator(ACCOUNT).await?;
     let nodes = cluster.nodes_of(LOST);
     let copy_of = |node: &NodeName| cluster.node(node).data().with_extension("old");
     let newest_of = |node: &NodeName| cluster.node(node).data().with_extension("newest");
@@ -73,6 +74,12 @@ async fn region_on_old_copies_of_all_disks_is_fenced() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
+    let refused = client(&cluster, LOST, &credentials)?
+        .disable_key()
+        .key_id(&key)
+        .send()
+        .await;
+    assert_eq!(refused.unwrap_err().code(), Some("KeyUnavailableException"));
     links.repair(THREE_REGIONS[2]);
     shows(THREE_REGIONS[2], ["region", "peers"]).await?;
 

@@ -1,11 +1,10 @@
-//! A second installation, a practice restore or an old disk meets the region's store.
+//! A second installation or a practice restore meets the region's store.
 
 use super::{LOST, Scene, lose_all_disks, offline, reported, start_restored};
 use kms_harness::calls::{SETTLED, kmsctl_json};
 use kms_harness::continuous_backup::{configure, stored_files, toggle_mount, wait_until_covered};
 use kms_harness::faults::DAY_MS;
 use kms_harness::restore::plan_first;
-use kms_harness::scratch::copy_folder;
 use kms_harness::seals::{assert_fails, text};
 use kms_harness::wait::until_true;
 use std::fs;
@@ -159,53 +158,6 @@ async fn idle_region_takes_its_store_back_from_a_practice_restore() -> anyhow::R
     wait_until_covered(&production.cluster, LOST).await?;
     assert_eq!(relations(&production)?, ["abandoned", "ancestor", "own"]);
     production.restores().await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_nodes_leave_the_store_to_the_restored_region() -> anyhow::Result<()> {
-    let mut old = Scene::plan("superseded", 1).await?.start().await?;
-    old.cluster.stop_all()?;
-    let mut restored = restore_copy(&mut old).await?;
-    restored.ciphertexts.clone_from(&old.ciphertexts);
-    start_restored(&restored.cluster).await?;
-    restored.use_new_key().await?;
-
-    old.restart_after(|| Ok(())).await?;
-    old.held_back_key().await?;
-    reported(&old.cluster, "backup_store_conflict", "copy of this region").await?;
-    restored.use_new_key().await?;
-    restored.restores().await?;
-    old.cluster.passed();
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_on_an_old_disk_cannot_store_a_backup() -> anyhow::Result<()> {
-    let mut scene = Scene::plan("stale-timer", 1).await?.start().await?;
-    let data = scene.cluster.node(&scene.cluster.nodes()[0]).data();
-    let old = scene.cluster.folder().join("old");
-    scene.restart_after(|| copy_folder(&data, &old)).await?;
-    for _ in 0..6 {
-        scene.use_new_key().await?;
-    }
-    scene
-        .restart_after(|| Ok(fs::remove_dir_all(&data).and_then(|()| fs::rename(&old, &data))?))
-        .await?;
-    for command in [
-        &["backup", "create", "--to-store"][..],
-        &["backup", "adopt", "--take-over", "--yes"],
-    ] {
-        assert_fails(scene.cluster.kmsctl(command), &["rolled back"]);
-    }
-    scene
-        .expect(
-            "backup_store_conflict",
-            "rolled back",
-            "failing",
-            "restore --from-newest",
-        )
-        .await?;
-    scene.restores().await
 }
 
 /// The restore cannot compare its file with the store, so the restored region does.

@@ -2,9 +2,9 @@
 
 use super::{LOST, offline, reported, start_requiring};
 use crate::recovery::backups::rotate;
-use kms_harness::calls::{CALL, SETTLED, any_kms, create_key, describe, encrypt};
+use kms_harness::calls::{CALL, any_kms, create_key, describe, encrypt};
 use kms_harness::client::Kms;
-use kms_harness::continuous_backup::{in_bucket, in_folder, progress, wait_until_covered};
+use kms_harness::continuous_backup::{in_bucket, in_folder, wait_until_covered};
 use kms_harness::crypto_calls::{create, encrypt_with, key_of, mac, public_key, refusal};
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::metrics::gauge;
@@ -14,7 +14,6 @@ use kms_harness::s3::S3Server;
 use kms_harness::scratch::copy_folder;
 use kms_harness::seals::assert_fails;
 use kms_harness::test_cluster::{TestCluster, rounds};
-use kms_harness::wait::until;
 use kms_proto::kms::v1::GenerateDataKeyRequest;
 use std::fs;
 use std::time::{Duration, Instant};
@@ -122,7 +121,7 @@ async fn region_on_an_old_disk_does_not_write_over_newer_changes() -> anyhow::Re
     for _ in 0..3 {
         create_key(&mut any_kms(&cluster, LOST)?, false).await?;
     }
-    let covered = wait_until_covered(&cluster, LOST).await?;
+    wait_until_covered(&cluster, LOST).await?;
     let survivor = offline(
         &cluster,
         "restore",
@@ -131,17 +130,11 @@ async fn region_on_an_old_disk_does_not_write_over_newer_changes() -> anyhow::Re
     assert_fails(survivor, &["that this disk lacks", "--although-behind"]);
 
     restart(&|| Ok(fs::remove_dir_all(&data).and_then(|()| fs::rename(&old, &data))?)).await?;
-    reported(&cluster, "object_store_failing", "rolled back").await?;
-    // The conflict is still found once the old disk's log has grown past the archived one, and was purged.
-    until("the log to grow", SETTLED, || async {
-        cluster.kmsctl(&["backup", "require", "off", "--yes"])?;
-        anyhow::ensure!(progress(&cluster, &node).await?.0 > covered + 5);
-        Ok(())
-    })
-    .await?;
+    reported(&cluster, "fenced", "old copies").await?;
+    // The fence does not depend on the log entries that showed the rollback.
     purge_logs(&cluster, LOST).await?;
     restart(&|| Ok(())).await?;
-    reported(&cluster, "object_store_failing", "rolled back").await?;
+    reported(&cluster, "fenced", "old copies").await?;
     assert!(offline(&cluster, "verify-backup", &["--newest"])?.contains("decrypted 3 keys"));
     cluster.passed();
     Ok(())

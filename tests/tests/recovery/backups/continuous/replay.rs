@@ -66,10 +66,10 @@ async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::R
         &["before log index 999999"],
     );
     assert!(restore(&["--until", &before, "--yes"])?.contains(&later));
-    start_restored(&cluster).await?;
-    let mut kms = any_kms(&cluster, LOST)?;
-    assert_eq!(decrypt(&mut kms, &ciphertext).await?, b"kept");
-    assert!(describe(&mut kms, &later).await.is_err());
+    assert_fails(
+        start_restored(&cluster).await.map(|()| String::new()),
+        &["apply or discard each item"],
+    );
 
     // There is no audit archive, so the deletion is known only from the discarded log.
     let report = reported(&cluster, "lost_revocations", "1 item").await?;
@@ -86,6 +86,10 @@ async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::R
     assert_fails(revocations(&["apply", "1", "2"]), &["no lost revocation 2"]);
     revocations(&["discard", "1"])?;
     assert!(revocations(&["list"])?.contains("no lost revocations"));
+    cluster.kmsctl(&["region", "unfence", "--yes"])?;
+    let mut kms = any_kms(&cluster, LOST)?;
+    assert_eq!(decrypt(&mut kms, &ciphertext).await?, b"kept");
+    assert!(describe(&mut kms, &later).await.is_err());
 
     // The restored region is backed up promptly, so a second restore follows its history and not the old one.
     let newest = create_key(&mut kms, false).await?;
