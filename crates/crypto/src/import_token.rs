@@ -109,6 +109,7 @@ mod tests {
             rollback_reporters: Default::default(),
             dismissed_by: None,
             default_partners: [].into(),
+            restored_copy: None,
             as_of: None,
             restored_at: None,
             backup_required: false,

@@ -215,3 +215,7 @@ pub const PARCELS_LEVEL: u32 = 15;
 
 /// A region can protect accounts by default, and an account can opt out of that when it is created.
 pub const DEFAULT_PROTECTION_LEVEL: u32 = 15;
+
+/// A restored region stays fenced until its lost revocations are decided, and applies an accepted one when its subject
+/// arrives. The old nodes of a restored region can fence themselves on the word of the backup store.
+pub const DECIDED_REVOCATIONS_LEVEL: u32 = 15;

@@ -8,6 +8,7 @@ mod grants;
 mod histories;
 mod imports;
 mod majority;
+mod restores;
 mod sites;
 mod successor;
 

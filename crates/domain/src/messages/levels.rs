@@ -3,9 +3,11 @@
 
 use super::AnyShipment;
 use crate::feature_level::{
-    CANCELLATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL, PARCELS_LEVEL,
+    CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL,
+    PARCELS_LEVEL,
 };
 use crate::model::key::Key;
+use crate::model::lost_revocations::Revocation;
 use crate::model::multi_region::{IdentityRecord, ShipmentBody};
 use crate::model::setting::Setting;
 use crate::{Command, Row};
@@ -69,6 +71,14 @@ impl Command {
 
 fn level_of_row(row: &Row) -> Option<u32> {
     match row {
+        Row::Region(row) if row.restored_copy.is_some() => Some(DECIDED_REVOCATIONS_LEVEL),
+        Row::LostRevocation(row) => {
+            let is_new_kind = matches!(
+                row.revocation,
+                Revocation::Grants(_) | Revocation::NewerIamResource(_)
+            );
+            (is_new_kind || row.decision.is_some()).then_some(DECIDED_REVOCATIONS_LEVEL)
+        }
         Row::Key(key) => level_of_key(key),
         Row::Region(row) if !row.default_partners.is_empty() => Some(DEFAULT_PROTECTION_LEVEL),
         Row::Account(row) if row.opts_out_of_protection => Some(DEFAULT_PROTECTION_LEVEL),

@@ -135,6 +135,9 @@ pub struct Region {
     pub dismissed_by: Option<u64>,
     /// The regions that get copies of the ordinary keys of every account that has no setting of its own.
     pub default_partners: BTreeSet<RegionName>,
+    /// The restored incarnation that took over the backup store while this one was down, until an operator says that it
+    /// was only a copy.
+    pub restored_copy: Option<Incarnation>,
     /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.

@@ -489,6 +489,7 @@ fn region_row() -> Region {
         rollback_reporters: BTreeSet::new(),
         dismissed_by: None,
         default_partners: BTreeSet::new(),
+        restored_copy: None,
         as_of: None,
         restored_at: None,
         backup_required: false,
@@ -592,6 +593,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     let lost = LostRevocation {
         id: 3,
         revocation: Revocation::Key(key()),
+        decision: None,
     };
     rows.push(("lost-revocation", Row::LostRevocation(Arc::new(lost))));
     rows.extend(grants::rows());

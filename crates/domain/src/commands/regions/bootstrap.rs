@@ -37,6 +37,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         rollback_reporters: Default::default(),
         dismissed_by: None,
         default_partners: [].into(),
+        restored_copy: None,
         as_of: None,
         restored_at: None,
         backup_required: false,

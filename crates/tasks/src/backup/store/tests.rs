@@ -52,6 +52,7 @@ fn region() -> Region {
         rollback_reporters: Default::default(),
         dismissed_by: None,
         default_partners: [].into(),
+        restored_copy: None,
         as_of: None,
         restored_at: None,
         backup_required: true,
