@@ -15,6 +15,7 @@
 //! | Calls to a sealed node | `unsealing.rs` |
 //! | Trails of former nodes | `copying.rs`, `restore.rs` |
 //! | Uploading to the audit archive | `archive.rs` |
+//! | What the archive shows that a restore lacks | `later_material.rs`, `later_revocations.rs` |
 
 mod archive;
 mod automatic;
@@ -23,6 +24,7 @@ mod copying;
 mod decisions;
 mod files;
 mod identity;
+mod later_material;
 mod later_revocations;
 mod payload;
 mod peers;
@@ -35,6 +37,7 @@ mod unsealing;
 
 pub use decisions::reasons;
 pub use files::{TrailFiles, TrailOpenError};
+pub use later_material::{LaterMaterial, later_material};
 pub use later_revocations::{LogEnd, later_revocations};
 pub use payload::{AuditPayload, Unaudited, non_empty_json};
 pub use peers::TrailService;

@@ -34,29 +34,22 @@ pub fn plan_first(cluster: &mut Cluster, region: &str) -> anyhow::Result<NodeNam
 }
 
 /// Runs `kmsd restore` on `first`, checks that a second restore is rejected, and starts the node.
-pub async fn restore_on(
+pub async fn restore_on<const WORDS: usize>(
     cluster: &Cluster,
     region: &str,
     first: &NodeName,
-    source: [&str; 2],
+    source: [&str; WORDS],
 ) -> anyhow::Result<()> {
     let config = cluster.node(first).config().display().to_string();
     let address = raft_address(cluster, first);
-    let output = kmsd_with(
-        cluster,
-        cluster.environment(first),
-        &[
-            "restore",
-            "--config",
-            &config,
-            "--raft-address",
-            &address,
-            source[0],
-            source[1],
-        ],
-    )?;
+    let command = [
+        &["restore", "--config", &config, "--raft-address", &address],
+        &source[..],
+    ]
+    .concat();
+    let output = kmsd_with(cluster, cluster.environment(first), &command)?;
     assert!(output.contains("It is fenced"), "{output}");
-    let again = kmsd(cluster, &["restore", "--config", &config, source[0], source[1]]).unwrap_err();
+    let again = kmsd(cluster, &command).unwrap_err();
     assert!(again.to_string().contains("is not empty"), "{again}");
     cluster.start(first)?;
     cluster.region_ready(region).await

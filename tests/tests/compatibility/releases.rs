@@ -360,7 +360,7 @@ async fn restore_backup(mut store: Store, source: Source) -> anyhow::Result<()> 
     assert_backup_opens(&store, &opened);
 
     match source {
-        Source::File => restore_on(&cluster, EAST, &node, ["--from", &file]).await?,
+        Source::File => restore_on(&cluster, EAST, &node, ["--from", &file, "--although-behind"]).await?,
         Source::BackupStore => level_12::restore_archived_log(&cluster, &node, &store).await?,
     }
     add_operator(&cluster)?;

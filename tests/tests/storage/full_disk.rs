@@ -283,14 +283,24 @@ async fn restore_to_full_disk(
         // A restore requires a data folder that is empty apart from `lost+found`.
         let filler = Filler::start(&data.join("lost+found"))?;
         is_full(&data).await?;
-        let refused = kmsd(cluster, &["restore", "--config", &config, "--from", &backup]);
+        let refused = kmsd(
+            cluster,
+            &[
+                "restore",
+                "--config",
+                &config,
+                "--from",
+                &backup,
+                "--although-behind",
+            ],
+        );
         let refused = refused
             .err()
             .context("the command succeeded on a full disk")?
             .to_string();
         anyhow::ensure!(refused.contains("No space left"), "{refused}");
         drop(filler);
-        restore_on(cluster, REGION, &first, ["--from", &backup]).await?;
+        restore_on(cluster, REGION, &first, ["--from", &backup, "--although-behind"]).await?;
         cluster.kmsctl(&["--context", REGION, "region", "unfence", "--yes"])?;
         anyhow::ensure!(decrypt(&mut any_kms(cluster, REGION)?, ciphertext).await? == b"kept");
         Ok(())

@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// How far a node's clock may have been behind log time.
-const CLOCK_SKEW_MS: u64 = 60_000;
+pub(super) const CLOCK_SKEW_MS: u64 = 60_000;
 
 /// The end of the part of an incarnation's log that a restore has kept or examined.
 #[derive(Debug, Clone, Copy)]

@@ -34,6 +34,11 @@ impl LaterChanges {
         self.examined.map(|end| end.index)
     }
 
+    /// The end of the part of the log that was restored or examined.
+    pub(super) fn end(&self, restored: &Replay) -> LogEnd {
+        self.examined.unwrap_or_else(|| end_of(restored))
+    }
+
     /// Records why some revocations may be missing from the list.
     pub(super) fn add_gap(&mut self, reason: impl Display) {
         self.gaps.push(Revocation::Manual(format!(
@@ -54,7 +59,7 @@ impl LaterChanges {
             self.add_gap("the node's configuration names no store that has the restored incarnation's files");
         }
 
-        let end = self.examined.unwrap_or_else(|| end_of(restored));
+        let end = self.end(restored);
         let archived = later_revocations(config, region, end).await;
         let archived = archived.into_iter().map(Revocation::Manual);
         self.gaps.into_iter().chain(self.found).chain(archived).collect()

@@ -63,8 +63,10 @@ pub struct Replayed {
     pub entries: u64,
     /// The index of the last entry in the resulting state.
     pub last_index: u64,
-    /// When the last intact file was written. The loss of all files after it cannot be detected.
+    /// When the last intact file was written. The store cannot show the loss of all files after it.
     pub ends_at: Timestamp,
+    /// Whether the log reaches the point at which the replay was to stop.
+    pub has_stopped: bool,
     /// The number of entries after the point at which the replay stopped.
     pub discarded_entries: u64,
     /// The key material that those entries add.
@@ -133,6 +135,7 @@ async fn replay_log(
     let stopped = replayer
         .stopped
         .filter(|stopped| stopped.last.index <= verified_index);
+    let has_stopped = stopped.is_some();
     let mut discarded_materials = Vec::new();
     match (stopped, &broken, until) {
         (Some(stopped), ..) => {
@@ -161,6 +164,7 @@ async fn replay_log(
         entries: last_index - base_index,
         last_index,
         ends_at,
+        has_stopped,
         discarded_entries: verified_index - last_index,
         discarded_materials,
         unexamined: broken,

@@ -6,6 +6,7 @@ mod deleted_key;
 mod disaster;
 mod histories;
 mod identity;
+mod lost_keys;
 mod outage;
 mod replay;
 

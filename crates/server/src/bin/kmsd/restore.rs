@@ -1,6 +1,6 @@
 //! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_tasks::backup` does the work.
 
-use crate::replay::{PATIENCE, ReplayOptions, compare, confirm_discarding};
+use crate::replay::{Beyond, PATIENCE, ReplayOptions, compare, confirm_discarding};
 use anyhow::Context;
 use clap::Args;
 use kms_keyring::seal::offline::read_secret;
@@ -9,7 +9,7 @@ use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::memory;
 use kms_seal::{Provider, Secret, Settings};
-use kms_tasks::backup::{self, BackupStore, Comparison, Contents, Restored, SealSource};
+use kms_tasks::backup::{self, BackupStore, Contents, Restored, SealSource};
 use kms_text::count;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,8 @@ pub(crate) struct Restore {
     /// Discard the changes after --until or --until-index without asking
     #[arg(long, requires = "stop")]
     yes: bool,
-    /// Restore even if the backup store has key material or changes that the restored region would lack
+    /// Accept the loss of key material or changes: restore even if the backup store or the audit archive shows some
+    /// that the restored region would lack, or cannot be checked
     #[arg(long)]
     although_behind: bool,
     /// The address at which other nodes reach this node's Raft listener [default: raft.listen]
@@ -106,17 +107,17 @@ impl Restore {
     ) -> anyhow::Result<Contents> {
         let mut contents = backup::read_survivor(config, folder, secret).await?;
 
-        let comparison = compare(config, &mut contents).await?;
+        let beyond = compare(config, &mut contents).await;
         if !self.although_behind
-            && let Some(time) = comparison.newer_until
+            && let Some(time) = beyond.comparison.newer_until
         {
             anyhow::bail!(
                 "the backup store has changes up to {time:.0} that this disk lacks: use --from-newest, or \
                  add --although-behind to give them up{}",
-                list_losses(&comparison)
+                beyond.losses().unwrap_or_default()
             );
         }
-        self.check_losses(&comparison)?;
+        self.check_losses(&beyond)?;
         Ok(contents)
     }
 
@@ -138,16 +139,16 @@ impl Restore {
 
         let mut contents =
             backup::read_backup(config, &location, secret, SealSource::BackupAndNode, PATIENCE).await?;
-        let comparison = if self.source.from_newest || self.replay.is_requested() {
-            let (replayed, comparison) = self.replay.apply(config, &mut contents).await?;
+        let beyond = if self.source.from_newest || self.replay.is_requested() {
+            let (replayed, beyond) = self.replay.apply(config, &mut contents).await?;
             writeln!(out, "{replayed}")?;
-            comparison
+            beyond
         } else {
-            compare(config, &mut contents).await?
+            compare(config, &mut contents).await
         };
 
-        self.check_losses(&comparison)?;
-        if let Some(time) = comparison.newer_until {
+        self.check_losses(&beyond)?;
+        if let Some(time) = beyond.comparison.newer_until {
             writeln!(
                 out,
                 "Warning: the backup store has newer changes, up to {time:.0}. To recover them, empty the data \
@@ -160,25 +161,21 @@ impl Restore {
         Ok(contents)
     }
 
-    fn check_losses(&self, comparison: &Comparison) -> anyhow::Result<()> {
-        if comparison.losses.is_empty() {
+    /// Fails if key material may be lost, unless the operator has accepted that.
+    fn check_losses(&self, beyond: &Beyond) -> anyhow::Result<()> {
+        let Some(losses) = beyond.losses() else {
             return Ok(());
-        }
-        let losses = list_losses(comparison);
+        };
         anyhow::ensure!(
             self.although_behind,
-            "the backup store has changes that this restore would give up.{losses}\nTo restore such a history instead, \
-             pass --from with its newest backup, and --replay. To give it up, add --although-behind"
+            "this restore may give up keys or other changes.{losses}\n{} To accept the loss, add --although-behind",
+            beyond.remedies()
         );
         Ok(writeln!(
             std::io::stdout(),
             "Warning: this restore gives up changes.{losses}"
         )?)
     }
-}
-
-fn list_losses(comparison: &Comparison) -> String {
-    comparison.losses.iter().map(|loss| format!("\n{loss}")).collect()
 }
 
 fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
@@ -276,13 +273,10 @@ impl VerifyBackup {
 
         let mut replayed = String::new();
         if self.newest || self.replay.is_requested() {
-            let (description, comparison) = self.replay.apply(config, &mut contents).await?;
+            let (description, beyond) = self.replay.apply(config, &mut contents).await?;
             replayed = format!("\n{description}");
-            if !comparison.losses.is_empty() {
-                replayed += &format!(
-                    "\nWarning: a restore needs --although-behind.{}",
-                    list_losses(&comparison)
-                );
+            if let Some(losses) = beyond.losses() {
+                replayed += &format!("\nWarning: a restore needs --although-behind.{losses}");
             }
         }
 

@@ -111,7 +111,10 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
     scene.cluster.kmsctl(&verify)?;
     proxy.change_rules(|rules| rules.cold_before = cold_before);
 
-    scene.restores().await?;
+    // The audit records that could show newer keys are in cold storage too.
+    lose_all_disks(&mut scene.cluster, &scene.sections)?;
+    offline(&scene.cluster, "restore", &["--from-newest", "--although-behind"])?;
+    scene.check_restored().await?;
     assert_eq!(names(&server, LOG_FOLDER).await?, ["owner", "owner-1", "owner-2"]);
     Ok(())
 }

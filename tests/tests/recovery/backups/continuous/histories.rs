@@ -218,7 +218,11 @@ async fn region_restored_without_its_store_does_not_supersede_newer_keys() -> an
         .kmsctl(&["backup", "create", "--out", text(&file)])?;
     let later = scene.use_new_key().await?;
     lose_all_disks(&mut scene.cluster, "")?;
-    offline(&scene.cluster, "restore", &["--from", text(&file)])?;
+    offline(
+        &scene.cluster,
+        "restore",
+        &["--from", text(&file), "--although-behind"],
+    )?;
     configure(&scene.cluster, &scene.sections)?;
     start_restored(&scene.cluster).await?;
     let listed = scene.cluster.kmsctl(&["disaster", "revocations", "list"])?;
