@@ -37,10 +37,8 @@ fn export_and_verify(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<Event<
             .output()
             .map(|done| done.status.code())
     };
-    assert_eq!(
-        (verified(&[])?, verified(&["--signed-by", "00"])?),
-        (Some(0), Some(8))
-    );
+    assert_eq!(verified(&[])?, Some(2), "no signer is trusted");
+    assert_eq!(verified(&["--signed-by", "00"])?, Some(8));
     Ok(events)
 }
 

@@ -4,6 +4,7 @@ use anyhow::Context;
 use kms_harness::calls::{SETTLED, kmsctl_json};
 use kms_harness::cluster::Cluster;
 use kms_harness::restore::kmsd;
+use kms_harness::seals::assert_fails;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use std::fs;
@@ -109,16 +110,23 @@ async fn kmsctl_reads_policies_ciphertexts_and_exports_saved_on_windows() -> any
     assert!(error.contains("line 2 is not UTF-8"), "{error}");
 
     let export = cluster.folder().join("export.jsonl").display().to_string();
-    cluster.kmsctl(&["audit", "export", "--out", &export])?;
-    let report = cluster.kmsctl(&["audit", "verify", &export])?;
+    let signer = until("an export with a signature", SETTLED, || async {
+        drop(fs::remove_file(&export));
+        let exported = cluster.kmsctl(&["audit", "export", "--out", &export, "--output", "json"])?;
+        let exported: serde_json::Value = serde_json::from_str(&exported)?;
+        let signer = exported["Trails"][0]["SignedBy"][0].as_str();
+        signer.map(str::to_owned).context("the trail is not signed yet")
+    })
+    .await?;
+    assert_fails(cluster.kmsctl(&["audit", "verify", &export]), &["--signed-by"]);
+
+    let verify = || cluster.kmsctl(&["audit", "verify", &export, "--signed-by", &signer]);
+    let report = verify()?;
     let lines = fs::read_to_string(&export)?;
     fs::write(&export, notepad(&format!("{lines}\n")))?;
-    assert_eq!(cluster.kmsctl(&["audit", "verify", &export])?, report);
+    assert_eq!(verify()?, report);
     fs::write(&export, powershell(&lines))?;
-    let error = cluster
-        .kmsctl(&["audit", "verify", &export])
-        .unwrap_err()
-        .to_string();
+    let error = verify().unwrap_err().to_string();
     assert!(error.contains("the file is UTF-16"), "{error}");
     cluster.passed();
     Ok(())

@@ -59,8 +59,8 @@ Examples:
     /// Verify that no audit record was changed, removed or truncated
     #[command(after_help = "\
 Exits with status 8 if a trail was altered, and with status 3 if the trail of a former node was lost with
-its disk or records never reached the archive. Verifying files or --archive LOCATION needs neither a
-running region nor a configuration.
+its disk or records never reached the archive. Verifying files or --archive LOCATION needs --signed-by,
+but neither a running region nor a configuration.
 
 Examples:
   kmsctl audit verify --witness eu-west-1
@@ -118,9 +118,8 @@ pub(crate) struct Verify {
     /// Exported files to verify, oldest first [default: verify the trails on the region's nodes]
     #[arg(conflicts_with_all = ["witness", "object_store"], value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Require signatures by this region key, as printed by `kmsctl audit export`. Without it, any key is
-    /// accepted, including a forger's, unless a running region names its key. With --archive, repeat it
-    /// for a region that has had several keys
+    /// Require signatures by this region key, as printed by `kmsctl audit export`. Files and --archive
+    /// LOCATION fail without it. With --archive, repeat it for a region that has had several keys
     #[arg(long, requires = "stored", value_name = "PUBLIC_KEY")]
     signed_by: Vec<String>,
     #[command(flatten)]

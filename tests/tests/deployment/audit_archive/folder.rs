@@ -104,6 +104,13 @@ async fn recreated_region_keeps_the_history_of_its_node_ids() -> anyhow::Result<
         "{wrong:?}"
     );
 
+    let folder = mount.join("test").join(REGION);
+    let untrusting = Auditor::without_region(&cluster, &[&folder.to_string_lossy()]).run(&["verify"])?;
+    assert!(
+        untrusting.status == 2 && untrusting.errors.contains("--signed-by"),
+        "{untrusting:?}"
+    );
+
     // Only the running node knows that its objects are gone.
     for object in files_below(&mount)?
         .iter()

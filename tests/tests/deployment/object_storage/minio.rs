@@ -57,11 +57,15 @@ async fn locked_bucket_refuses_deletion_and_restores_the_region() -> anyhow::Res
     })
     .await?;
 
+    let verified = cluster.kmsctl(&["audit", "verify", "--archive", "--output", "json"])?;
+    let verified: serde_json::Value = serde_json::from_str(&verified)?;
+    let signer = verified["Streams"][0]["SignedBy"].as_str().unwrap();
+
     let node = cluster.nodes().remove(0);
     cluster.kill(&node)?;
     std::fs::remove_dir_all(cluster.node(&node).data())?;
     assert_versions_are_locked(&server).await?;
-    read_archive(&cluster, &server, &["verify"])?;
+    read_archive(&cluster, &server, &["verify", "--signed-by", signer])?;
 
     let first = plan_first(&mut cluster, REGION)?;
     configure(&cluster, &sections)?;

@@ -342,11 +342,9 @@ pub(super) async fn verify(
     let response = json!({ "Streams": streams, "Findings": report.findings, "Losses": report.losses });
     output::print(format, &response, || output::list(&streams, STREAMS))?;
 
-    if keys.is_empty() && region.is_none() {
-        output::print_stderr("without --signed-by, any key was accepted, including a forger's");
-    }
     let problems = [report.findings.as_slice(), &report.losses].concat().join("\n");
     match (report.findings.is_empty(), report.losses.is_empty()) {
+        (true, _) if keys.is_empty() && region.is_none() => Err(checking::unknown_signer()),
         (true, true) => Ok(()),
         (true, false) => Err(Failure::ArchiveIncomplete(problems)),
         (false, _) => Err(Failure::Damaged(problems)),

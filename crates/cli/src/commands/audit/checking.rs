@@ -149,18 +149,29 @@ pub(super) fn verify_files(
         verifier.end_file();
     }
     let report = sources.filter(verifier.finish());
-    print_report(format, &report)?;
-    if report
-        .trails
-        .values()
-        .any(|trail| trail.signed > 0 || key.is_none())
-    {
+    match print_report(format, &report) {
+        // A script that tolerates lost trails must not take these for verified.
+        Ok(()) | Err(Failure::TrailLost(_)) if key.is_none() => return Err(unknown_signer()),
+        printed => printed?,
+    }
+
+    if report.trails.values().any(|trail| trail.signed > 0) {
         Ok(())
     } else {
         Err(Failure::Damaged(
             "the files contain no audit trail that is signed with the --signed-by key".to_owned(),
         ))
     }
+}
+
+/// The failure of a verification that has found no damage, but had no key to trust.
+pub(super) fn unknown_signer() -> Failure {
+    Failure::Usage(
+        "the records are not verified, because a forger could have signed them with a key of their own. Add \
+         --signed-by with the region's key, which `kmsctl audit verify` prints under SIGNED BY while the region runs. \
+         Do not take the key from these records"
+            .to_owned(),
+    )
 }
 
 /// Verifies the trails of the region and of its witness. Passes each of the region's lines to `on_line`.
