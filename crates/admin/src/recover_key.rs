@@ -1,14 +1,17 @@
 //! RecoverKey.
 
+mod administrators;
+
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use crate::convert::time;
 use crate::identities::parse_field;
 use crate::key_overrides::check_reason;
+use administrators::with_administrator;
 use kms_domain::model::backup::RecoverKey;
 use kms_domain::model::grant::Grant;
-use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::KeyArn;
-use kms_domain::{Command, State};
+use kms_domain::model::key::{Key, KeyName};
+use kms_domain::vocabulary::{KeyArn, KeyOrigin};
+use kms_domain::{Command, KmsError, State};
 use kms_keyring::seal::manager::{conflict, secret};
 use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
@@ -30,13 +33,18 @@ impl AdminCall {
         mut request: v1::RecoverKeyRequest,
     ) -> Result<v1::RecoverKeyResponse, OperationError> {
         let seal = take_seal(&mut request)?;
-        let key = self.own_key_name(&request.key_arn)?;
+        let arn: KeyArn = parse_field("key_arn", &request.key_arn)?;
+        let key = KeyName {
+            account: arn.account,
+            key_id: arn.key_id,
+        };
         if !request.dry_run {
             check_reason(&request.reason)?;
         }
 
         let view = self.view_after_first_heartbeats().await?;
-        if is_present(&view.state, &key)? {
+        self.check_region(&view.state, &arn)?;
+        if is_present(&view.state, &key, &arn)? {
             return Ok(v1::RecoverKeyResponse {
                 already_exists: true,
                 ..Default::default()
@@ -51,9 +59,20 @@ impl AdminCall {
                 ..Default::default()
             });
         };
-        Box::pin(self.check_no_copy_remains(&found.command)).await?;
+        let state = &self.view().await?.state;
+        if !has_arn(state, &found.command.key, &arn) {
+            return Err(KmsError::KeyNotFound(arn).into());
+        }
+        Box::pin(self.check_no_copy_remains(state, &found.command)).await?;
+
+        let mut command = found.command.clone();
+        let mut response = describe(&found);
+        if let Some(policy) = with_administrator(state, &arn, &command.key.policy) {
+            command.key.policy = policy.as_str().into();
+            response.adds_administrator = true;
+        }
         if request.dry_run {
-            return Ok(describe(&found));
+            return Ok(response);
         }
 
         if let Some(gap) = &found.gap
@@ -65,7 +84,7 @@ impl AdminCall {
             )));
         }
 
-        Box::pin(self.propose_recovery(&found.command)).await?;
+        Box::pin(self.propose_recovery(&command)).await?;
         tracing::warn!(
             operator = self.operator(),
             key = %request.key_arn,
@@ -74,45 +93,63 @@ impl AdminCall {
         );
         Ok(v1::RecoverKeyResponse {
             recovered: true,
-            ..describe(&found)
+            ..response
         })
     }
 
-    fn own_key_name(&self, key_arn: &str) -> Result<KeyName, OperationError> {
-        let arn: KeyArn = parse_field("key_arn", key_arn)?;
-        if arn.region != self.config.region {
-            return Err(invalid(format!(
-                "key_arn: only {} can recover this key, but this node belongs to {}",
-                arn.region, self.config.region
-            )));
+    /// Rejects the ARN of another region, unless this site may have succeeded that region.
+    fn check_region(&self, state: &State, arn: &KeyArn) -> Result<(), OperationError> {
+        let own = &self.config.region;
+        let was_lost = state.loss(&arn.region).is_some();
+        if arn.region == *own || (was_lost && !arn.key_id.is_multi_region()) {
+            return Ok(());
         }
 
-        Ok(KeyName {
-            account: arn.account,
-            key_id: arn.key_id,
-        })
+        let mut text = format!(
+            "key_arn: only {} can recover this key, but this node belongs to {own}",
+            arn.region
+        );
+        if was_lost {
+            text += ". If that site is gone, name the ARN of this region's former replica";
+        }
+        Err(invalid(text))
     }
 
-    async fn check_no_copy_remains(&self, command: &RecoverKey) -> Result<(), OperationError> {
+    async fn check_no_copy_remains(&self, state: &State, command: &RecoverKey) -> Result<(), OperationError> {
         let name = &command.key.name;
         // Every copy has the oldest material.
         let Some(oldest) = command.materials.first() else {
             return Ok(());
         };
+        // The owner of a protected key recovers it, whichever site was its last primary.
+        let last_epoch_counter = state
+            .last_epoch_of(&command.key)
+            .filter(|_| command.key.owner() != Some(&self.config.region))
+            .map(|epoch| epoch.counter);
 
-        let regions = self.view().await?.state.possible_holders_of(&command.key);
-        for region in &regions {
-            let asked = std::slice::from_ref(region);
-            let has_no_copy = self
+        for region in &state.possible_holders_of(&command.key) {
+            let is_allowed = self
                 .replication
-                .all_lack_material(asked, name, &oldest.material_id, QUORUM_TIMEOUT)
+                .allows_recovery(
+                    region,
+                    name,
+                    &oldest.material_id,
+                    last_epoch_counter,
+                    QUORUM_TIMEOUT,
+                )
                 .await;
-            if !has_no_copy {
-                return Err(conflict(format!(
-                    "{region} has not acknowledged the key's deletion: it does not respond, or still has a \
-                     copy. Try again when `kmsctl replication status` shows that region as up to date"
-                )));
+            if is_allowed {
+                continue;
             }
+
+            let mut text = format!(
+                "{region} has not acknowledged the key's deletion: it does not respond, or still has a \
+                 copy. Try again when `kmsctl replication status` shows that region as up to date"
+            );
+            if last_epoch_counter.is_some() {
+                text += ". If it was the key's last primary, recover the key there";
+            }
+            return Err(conflict(text));
         }
         Ok(())
     }
@@ -131,9 +168,12 @@ impl AdminCall {
 }
 
 /// Whether the key needs no recovery. One that is about to be deleted must not look as if it were safe.
-fn is_present(state: &State, name: &KeyName) -> Result<bool, OperationError> {
+fn is_present(state: &State, name: &KeyName, arn: &KeyArn) -> Result<bool, OperationError> {
     state.check_fence()?;
-    match state.key(name).filter(|key| !state.is_partner_copy(key)) {
+    match state.key(name).filter(|key| has_arn(state, key, arn)) {
+        Some(key) if key.kmip.is_some() && key.deletion.is_some() => Err(conflict(
+            "the KMIP object is not erased yet: bring it back with `kmsctl kmip recover`",
+        )),
         Some(key) if key.was_destroyed() => Err(conflict(
             "a restore has brought the deleted key back, and it will be deleted again. To keep it, run \
              `kmsctl disaster reprieve`, and then have its owner run `kmsctl keys cancel-deletion`",
@@ -143,6 +183,11 @@ fn is_present(state: &State, name: &KeyName) -> Result<bool, OperationError> {
         )),
         key => Ok(key.is_some()),
     }
+}
+
+/// Whether callers know this copy under the region in `arn`. That of a protected key has its owner's.
+fn has_arn(state: &State, key: &Key, arn: &KeyArn) -> bool {
+    key.owner().or(state.region().map(|own| &own.name)) == Some(&arn.region)
 }
 
 /// Parses the request's secrets, and zeroizes their text.
@@ -181,6 +226,8 @@ fn describe(found: &DeletedKey) -> v1::RecoverKeyResponse {
         former_aliases: found.aliases.iter().map(ToString::to_string).collect(),
         former_grants: grants.map(|grant| describe_grant(grant)).collect(),
         former_grant_count: found.grants.len() as u64,
+        awaits_import: found.command.key.origin == KeyOrigin::External,
+        is_kmip_object: found.command.key.kmip.is_some(),
         ..Default::default()
     }
 }

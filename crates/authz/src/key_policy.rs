@@ -148,7 +148,7 @@ fn describe_unknown(state: &State, account: AccountId, name: &PrincipalName) -> 
 }
 
 /// Whether the user or role that a principal refers to exists. True for all other kinds of principal.
-pub(crate) fn principal_exists(state: &State, name: &PrincipalName) -> bool {
+pub fn principal_exists(state: &State, name: &PrincipalName) -> bool {
     match name {
         PrincipalName::Arn(arn) => match SessionArn::of(arn) {
             Some(session) => role_of(state, session).is_some(),

@@ -208,3 +208,7 @@ pub const CANCELLATIONS_LEVEL: u32 = 15;
 
 /// Every deactivation of an identity has an id, and a fenced region remembers which ordinary keys it has disabled.
 pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
+
+/// A multi-Region key, a KMIP object, an imported key, a key in an external key store and the protected key of a dismissed
+/// site can be recovered too.
+pub(crate) const WIDER_RECOVERY_LEVEL: u32 = 15;

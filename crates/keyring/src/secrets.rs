@@ -157,7 +157,8 @@ impl Keyring {
             .collect()
     }
 
-    /// Wraps a material of `stored`, an earlier state that `source` opens, under the current wrapping key.
+    /// Wraps the bytes and the commitment of a material under the current wrapping key. The material belongs to
+    /// `stored`, an earlier state that `source` opens.
     ///
     /// # Errors
     /// As [`Keyring::unwrap_material`].
@@ -166,18 +167,19 @@ impl Keyring {
         state: &State,
         source: &Self,
         stored: &State,
-        row: &Material,
-    ) -> Result<WrappedMaterial, OperationError> {
-        let (key, _) = stored.existing_key(&row.key)?;
-        let secret = source.unwrap_opaque_material(stored, key, row)?;
-        self.wrap_opaque_material(
-            state,
-            key.name,
-            row.material_id,
-            key.spec,
-            key.origin,
-            secret.expose(),
-        )
+        material: &mut Material,
+    ) -> Result<(), OperationError> {
+        let contexts = contexts(stored, &Row::Material(material.clone().into()))?;
+        let commitment = material
+            .imported
+            .as_mut()
+            .map(|imported| &mut imported.commitment);
+
+        for (context, wrapped) in contexts.iter().zip(material.wrapped.iter_mut().chain(commitment)) {
+            let secret = source.unwrap_in(stored, context, wrapped)?;
+            *wrapped = self.wrap_in(state, context, secret.expose())?;
+        }
+        Ok(())
     }
 
     /// Whether `stored`, which `source` opens, stems from the same bootstrap as `state`. Only then does it

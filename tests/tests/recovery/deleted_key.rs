@@ -4,12 +4,15 @@ use anyhow::ensure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_harness::aws_client::{AwsClient, signer};
-use kms_harness::calls::{SETTLED, any_kms, describe, encrypt, ensure_deleted, kmsctl_json};
+use kms_harness::calls::{
+    SETTLED, any_kms, create_key, describe, encrypt, ensure_deleted, iam, kmsctl_json, replicate,
+};
 use kms_harness::cluster::{ACCOUNT, Cluster};
 use kms_harness::continuous_backup::{use_region_store, wait_until_covered};
 use kms_harness::deleted_keys::{CLOCK_OFFSET_MS, delete_for_good, new_key_arn};
 use kms_harness::documented_commands::run;
 use kms_harness::failover::{LOST as OWNER, SUCCESSOR as PARTNER, pair_as_stand_ins};
+use kms_harness::imports::{import, import_request_for, prepare_import};
 use kms_harness::ledger::decrypt;
 use kms_harness::seals::{Witness, assert_fails};
 use kms_harness::test_cluster::TestCluster;
@@ -86,6 +89,89 @@ async fn inventory(cluster: &Cluster, keys: [&str; 2]) -> anyhow::Result<Vec<Str
     Ok(all)
 }
 
+/// A multi-Region key, an imported one, and one whose only administrator is deleted.
+struct OtherKinds {
+    arns: [String; 3],
+    ciphertexts: Vec<Vec<u8>>,
+}
+
+impl OtherKinds {
+    const MATERIAL: [u8; 32] = [7; 32];
+
+    async fn create(cluster: &Cluster) -> anyhow::Result<Self> {
+        let mut kms = any_kms(cluster, OWNER)?;
+        let request = prepare_import(kms.clone(), &Self::MATERIAL).await?;
+        let mut arns = [
+            create_key(&mut kms, true).await?,
+            request.key_id.clone(),
+            create_key(&mut kms, false).await?,
+        ];
+        import(&mut kms, request).await?;
+
+        let mut ciphertexts = Vec::new();
+        for key in &mut arns {
+            *key = describe(&mut kms, key).await?.arn;
+            ciphertexts.push(encrypt(&mut kms, key, b"kept").await?);
+        }
+
+        let user = iam(cluster, OWNER, &["CreateUser", "UserName=keeper"])?;
+        let uses = ["kms:Decrypt", "kms:DescribeKey", "kms:ScheduleKeyDeletion"];
+        let policy = json!({"Statement": [
+            {"Effect": "Allow", "Principal": {"AWS": user["User"]["Arn"]}, "Action": "kms:*", "Resource": "*"},
+            {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": uses, "Resource": "*"},
+        ]});
+        let file = cluster.folder().join("keeper.json");
+        std::fs::write(&file, policy.to_string())?;
+        let put = format!(
+            "policy put {} {} --bypass-policy-lockout-safety-check",
+            arns[2],
+            file.display()
+        );
+        at_owner(cluster, &put)?;
+        iam(cluster, OWNER, &["DeleteUser", "UserName=keeper"])?;
+        Ok(Self { arns, ciphertexts })
+    }
+
+    async fn recover(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        let [multi_region, imported, unmanaged] = &self.arns;
+        let mut kms = any_kms(cluster, OWNER)?;
+
+        for (key, ciphertext) in self.arns.iter().zip(&self.ciphertexts) {
+            let page = RUNBOOK.replace("KEY_ARN", key);
+            eventually(cluster, &format!("backup recover-key {key} --dry-run")).await?;
+            let printed = run(cluster, &page, "## 2. Recover it").await?;
+            assert_eq!(
+                printed.contains("ManageRecoveredKey"),
+                key == unmanaged,
+                "{printed}"
+            );
+
+            if key == imported {
+                assert_eq!(describe(&mut kms, key).await?.key_state, "PendingImport");
+                let other = import_request_for(&mut kms, key, &[8; 32]).await?;
+                assert!(import(&mut kms, other).await.is_err());
+                let same = import_request_for(&mut kms, key, &Self::MATERIAL).await?;
+                import(&mut kms, same).await?;
+            }
+            assert_eq!(describe(&mut kms, key).await?.key_state, "Disabled");
+            run(cluster, &page, "## 3. Review and enable it").await?;
+            assert_eq!(decrypt(&mut kms, ciphertext).await?, b"kept");
+        }
+        assert!(
+            encrypt(&mut kms, unmanaged, b"x").await.is_err(),
+            "the policy allows no new use"
+        );
+
+        let key_id = describe(&mut kms, multi_region).await?.key_id;
+        replicate(cluster, OWNER, PARTNER, &key_id).await?;
+        assert_eq!(
+            decrypt(&mut any_kms(cluster, PARTNER)?, &self.ciphertexts[0]).await?,
+            b"kept"
+        );
+        Ok(())
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_protected_key_is_recovered_under_load() -> anyhow::Result<()> {
     let cluster = TestCluster::make("recover_key", &[OWNER, PARTNER], 1, |_| ()).await?;
@@ -101,7 +187,9 @@ async fn deleted_protected_key_is_recovered_under_load() -> anyhow::Result<()> {
     let revoked = furnished_key(&cluster, "revoked").await?;
     let ciphertexts = encrypt_around_rotation(&cluster, &key).await?;
     let original = settings(&cluster, &key)?;
-    delete_for_good(&cluster, OWNER, &[&key]).await?;
+    let other_kinds = Box::pin(OtherKinds::create(&cluster)).await?;
+    let doomed = Vec::from_iter(other_kinds.arns.iter().chain([&key]));
+    delete_for_good(&cluster, OWNER, &doomed).await?;
 
     // A restore from before the deletion would undo all of this.
     let later = furnished_key(&cluster, "later").await?;
@@ -160,6 +248,8 @@ async fn deleted_protected_key_is_recovered_under_load() -> anyhow::Result<()> {
         let events = client.lookup_events(&caller, &lookup).await?.to_string();
         assert!(events.contains(text), "{events}");
     }
+
+    Box::pin(other_kinds.recover(&cluster)).await?;
     cluster.passed();
     Ok(())
 }

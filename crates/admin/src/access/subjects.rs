@@ -88,7 +88,10 @@ pub(super) fn recover_key(request: &v1::RecoverKeyRequest, _: &State) -> Subject
     };
     only_if(
         !request.dry_run,
-        format!("Recover the deleted key {key_arn:?}{risk}. Reason: {reason:?}."),
+        format!(
+            "Recover the deleted key {key_arn:?}{risk}. Reason: {reason:?}. If its policy names no administrator that \
+             still exists, let its account manage it."
+        ),
     )
 }
 

@@ -15,7 +15,7 @@ use crate::rules::kmip::set_object;
 use crate::rules::primary::{check_target, deciding_primary};
 use crate::rules::region::current_region;
 use crate::vocabulary::tags::Tags;
-use crate::vocabulary::{Incarnation, KeyOrigin, KeySpec, KeyUsage, KmipState, RegionName};
+use crate::vocabulary::{Incarnation, KeyOrigin, KeySpec, KeyUsage, KmipState, RegionName, Timestamp};
 use crate::{Changes, KmsError, Proposal, Reply, Row, State};
 
 /// Creates the object as a primary. It stays pending until enough of its replicas have acknowledged it.
@@ -137,20 +137,26 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
     }
     key.deletion = None;
     object.is_disabled = false;
-    if !object.is_destroyed() {
-        return write(state, key, &object);
+    if object.is_destroyed() {
+        object = revived(state, name, object, proposal.time);
     }
+    write(state, key, &object)
+}
 
-    object.state = match object.compromise_date {
-        Some(_) => KmipState::Compromised,
-        None => KmipState::Deactivated,
-    };
-    object.deactivation_date = object
-        .deactivation_date
-        .filter(|date| *date <= proposal.time)
-        .or(Some(proposal.time));
-    object.destroy_date = None;
-    object.last_change_date = proposal.time;
+/// Returns the object with its destruction undone, and without the names that other objects have taken.
+pub(super) fn revived(state: &State, name: &KeyName, mut object: KmipObject, time: Timestamp) -> KmipObject {
+    if object.is_destroyed() {
+        object.state = match object.compromise_date {
+            Some(_) => KmipState::Compromised,
+            None => KmipState::Deactivated,
+        };
+        object.deactivation_date = object
+            .deactivation_date
+            .filter(|date| *date <= time)
+            .or(Some(time));
+        object.destroy_date = None;
+    }
+    object.last_change_date = time;
 
     // The value matters more than a name that another object has taken since.
     object.attributes.retain(|attribute| {
@@ -161,8 +167,25 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
                 .is_none()
         })
     });
+    object
+}
 
-    write(state, key, &object)
+/// Stores an object in a recovered primary, and requests a replica in each of its regions that can still have one. Like a
+/// new object, it stays pending until enough of them have acknowledged it.
+pub(super) fn request_copies(state: &State, key: &mut Key, object: KmipObject, incarnation: Incarnation) {
+    let mut replicas = Vec::new();
+    for target in &object.regions {
+        if add_replica(state, key, target, incarnation).is_ok() {
+            replicas.push(target);
+        }
+    }
+    let copies_needed = u32::try_from(state.kmip_quorum(replicas.into_iter()).0).unwrap_or(u32::MAX);
+
+    key.kmip = Some(Box::new(KmipCopy {
+        object,
+        copies_needed,
+        reported: None,
+    }));
 }
 
 /// Requests again each replica that `changes` drops because a failover or a restore found it missing. Its region

@@ -68,9 +68,9 @@ pub struct AdoptBackupStore {
 pub struct RecoverKey {
     /// The key's row in that state.
     pub key: Key,
-    /// Its materials, oldest first, under the current wrapping key.
+    /// Its materials, oldest first, under the current wrapping key. Imported ones have only their commitments.
     pub materials: Vec<Material>,
-    /// The random incarnation of the new copy, if the key is protected.
+    /// The random incarnation of the new copy, if the key can have several.
     pub incarnation: Incarnation,
     /// The start of the last destruction that had begun in that state.
     pub survived_destruction: Option<Timestamp>,

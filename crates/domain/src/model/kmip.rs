@@ -74,7 +74,7 @@ pub struct KmipObject {
     pub identifier: Option<String>,
     /// The key whose names this one took in a Re-key. It never changes.
     pub replaces: Option<KeyName>,
-    /// Whether the value is withheld, because a restore has undone the object's destruction.
+    /// Whether the value is withheld, because a restore or a recovery has undone the object's destruction.
     pub is_disabled: bool,
 }
 

@@ -9,13 +9,13 @@ use crate::{Command, Proposal, State};
 pub fn key_events(state: &State, proposal: &Proposal, changes: &[RowChange]) -> Vec<KeyEvent> {
     let events = changes.iter().filter_map(|change| {
         let (key, kind) = match (&change.before, &change.after) {
-            // The owner records the events of a protected key.
+            (None, Some(Row::Key(key))) if matches!(proposal.command, Command::RecoverKey(_)) => {
+                (key.name, KeyEventKind::Recovered)
+            }
+            // The owner records the other events of a protected key.
             (_, Some(Row::Key(key))) if state.is_partner_copy(key) => return None,
             (Some(Row::Key(key)), None) if state.is_partner_copy(key) && !is_deleted_by_successor(key) => {
                 (key.name, KeyEventKind::CopyErased)
-            }
-            (None, Some(Row::Key(key))) if matches!(proposal.command, Command::RecoverKey(_)) => {
-                (key.name, KeyEventKind::Recovered)
             }
             (None, Some(Row::Key(key))) if !is_requested_creation(&proposal.command) => {
                 (key.name, KeyEventKind::Created)

@@ -52,6 +52,8 @@ pub(crate) struct Indexes {
     /// The expiries of material among `deadlines`, which can also hold a rotation for every key.
     pub(crate) material_expiries: OrdSet<(Timestamp, Deadline)>,
     pub(crate) deletions_to_start: OrdSet<KeyName>,
+    /// The keys whose deletion is scheduled, except KMIP objects.
+    pub(crate) pending_deletions: OrdSet<KeyName>,
     pub(crate) answers_by_age: OrdMap<(Timestamp, u64), Arc<Answer>>,
     pub(crate) answers_by_principal: OrdMap<(Principal, u64), Arc<Answer>>,
     pub(crate) answers_per_principal: OrdMap<Principal, u64>,
@@ -220,6 +222,9 @@ impl Indexes {
         if starts_at_next_pulse(key) {
             self.deletions_to_start.insert(key.name);
         }
+        if key.deletion.is_some() && key.kmip.is_none() {
+            self.pending_deletions.insert(key.name);
+        }
         if key.multi_region.as_deref().is_some_and(|copy| copy.unconfirmed) {
             self.unconfirmed.insert(key.name);
         }
@@ -239,6 +244,7 @@ impl Indexes {
             self.deadlines.remove(&deadline);
         }
         self.deletions_to_start.remove(&key.name);
+        self.pending_deletions.remove(&key.name);
         self.unconfirmed.remove(&key.name);
         self.pending_disables.remove(&key.name);
 

@@ -392,6 +392,14 @@ impl State {
         self.derived.deletions_to_start.iter()
     }
 
+    /// The keys whose deletion is scheduled, except KMIP objects.
+    pub fn keys_pending_deletion(&self) -> impl Iterator<Item = &Arc<Key>> {
+        self.derived
+            .pending_deletions
+            .iter()
+            .filter_map(|name| self.key(name))
+    }
+
     /// The newest known endpoints of the members of this region or of a peer's pinned incarnation.
     pub fn published_endpoints(&self, region: &RegionName) -> Option<&Arc<PublishedEndpoints>> {
         self.endpoints.get(region)

@@ -1,7 +1,7 @@
 //! RecoverKey in a region without partners. The simulation covers protected keys.
 
 use super::test_region::{TestRegion, account, make_multi_region, rotate, visible_rows};
-use crate::feature_level::KEY_RECOVERY_LEVEL;
+use crate::feature_level::{KEY_RECOVERY_LEVEL, WIDER_RECOVERY_LEVEL};
 use crate::model::command::{
     CreateAccount, RaiseFeatureLevel, RecoverKey, RequireBackup, ScheduleKeyDeletion,
 };
@@ -15,6 +15,12 @@ impl TestRegion {
         self.run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
             .expect("raised");
         self
+    }
+
+    pub(super) fn allow_wider_recovery(&mut self) {
+        let level = WIDER_RECOVERY_LEVEL;
+        self.run(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))
+            .expect("raised");
     }
 
     /// Deletes a key permanently, and returns the command that recovers its last state.
@@ -89,19 +95,48 @@ fn recovered_material_waits_for_a_required_backup() {
 }
 
 #[test]
-fn other_kinds_of_keys_are_refused_with_the_reason() {
+fn multi_region_key_is_recovered_from_level_15() {
     let mut region = TestRegion::new().allowing_recovery();
-    let multi_region = region.create_with(1, make_multi_region);
-    let recovery = region.delete_for_good(multi_region);
-    region.refuses_recovery(&recovery, "multi-Region");
+    let key = region.create_with(1, make_multi_region);
+    let recovery = region.delete_for_good(key);
+    region.refuses_recovery(&recovery, "needs feature level 15");
 
-    let imported = region.create_imported(2);
-    region.import(imported, 2).expect("imported");
-    let mut recovery = region.delete_for_good(imported);
+    region.allow_wider_recovery();
+    region.run(Command::RecoverKey(recovery)).expect("recovered");
+    assert_eq!(region.key(key).state(), KeyState::Disabled);
+    assert!(region.state.is_active_primary(&region.key(key)));
+}
+
+#[test]
+fn imported_key_returns_without_its_bytes() {
+    let mut region = TestRegion::new().allowing_recovery();
+    let key = region.create_imported(2);
+    region.import(key, 2).expect("imported");
+    let with_bytes = region.material_row(key, 2);
+    let recovery = region.delete_for_good(key);
+    region.refuses_recovery(&recovery, "needs feature level 15");
+
+    region.allow_wider_recovery();
+    let mut forged = recovery.clone();
+    forged.materials = vec![with_bytes];
+    region.refuses_recovery(&forged, "inconsistent");
+
+    region.run(Command::RecoverKey(recovery)).expect("recovered");
+    assert_eq!(region.key(key).state(), KeyState::PendingImport);
+    assert_eq!(region.material_row(key, 2).wrapped, None);
+}
+
+#[test]
+fn key_whose_material_is_gone_is_refused_with_the_reason() {
+    let mut region = TestRegion::new();
+    region.allow_wider_recovery();
+    let key = region.create_imported(2);
+    let mut recovery = region.delete_for_good(key);
+
     for (origin, reason) in [
-        (KeyOrigin::External, "imported material never returns"),
-        (KeyOrigin::AwsCloudHsm, "custom key store"),
-        (KeyOrigin::ExternalKeyStore, "custom key store"),
+        (KeyOrigin::External, "never had key material"),
+        (KeyOrigin::AwsCloudHsm, "in the HSMs"),
+        (KeyOrigin::ExternalKeyStore, "custom key store has been deleted"),
         (KeyOrigin::AwsKms, "inconsistent"),
     ] {
         recovery.key.origin = origin;

@@ -10,6 +10,7 @@ mod missed_deletions;
 mod protected_imports;
 pub(crate) mod protected_keys;
 mod recovered_keys;
+mod recovered_primaries;
 pub(crate) mod reformed_council;
 pub(crate) mod restored_alone;
 pub(crate) mod restored_at_any_step;

@@ -32,6 +32,34 @@ impl Handle {
         material: &MaterialId,
         wait_max: Duration,
     ) -> bool {
+        self.all_confirm(regions, question_about(key, material), wait_max)
+            .await
+    }
+
+    /// Whether `region` confirms that this one may recover a deleted key. It must lack the key's `material`, and must
+    /// not have been the primary in a later epoch than `last_epoch_counter`.
+    pub async fn allows_recovery(
+        &self,
+        region: &RegionName,
+        key: &KeyName,
+        material: &MaterialId,
+        last_epoch_counter: Option<u64>,
+        wait_max: Duration,
+    ) -> bool {
+        let question = pb::CheckMaterialRequest {
+            last_epoch_counter,
+            ..question_about(key, material)
+        };
+        self.all_confirm(std::slice::from_ref(region), question, wait_max)
+            .await
+    }
+
+    async fn all_confirm(
+        &self,
+        regions: &[RegionName],
+        question: pb::CheckMaterialRequest,
+        wait_max: Duration,
+    ) -> bool {
         let shared = &self.shared;
         let state = shared.region.state();
         let peers: Option<Vec<_>> = regions
@@ -47,11 +75,6 @@ impl Handle {
             return false;
         };
 
-        let question = pb::CheckMaterialRequest {
-            key: Some(encode_key_name(key)),
-            material_id: material.0.to_vec(),
-            ..Default::default()
-        };
         let timeout = wait_max.min(shared.limits.heartbeat_timeout);
         let all_lack = async {
             let _turn = shared.inquiries.acquire().await;
@@ -75,5 +98,13 @@ impl Handle {
         };
 
         tokio::time::timeout(timeout, all_lack).await.unwrap_or(false)
+    }
+}
+
+fn question_about(key: &KeyName, material: &MaterialId) -> pb::CheckMaterialRequest {
+    pb::CheckMaterialRequest {
+        key: Some(encode_key_name(key)),
+        material_id: material.0.to_vec(),
+        ..Default::default()
     }
 }

@@ -54,7 +54,11 @@ pub(crate) fn material(
     let (key, id) = decode_key_name(request.key.as_ref())
         .zip(request.material_id.as_slice().try_into().ok())
         .ok_or_else(|| Status::invalid_argument("the key name or the material id is malformed"))?;
+    let has_newer_state = request
+        .last_epoch_counter
+        .is_some_and(|counter| state.was_last_primary_after(&key, counter));
+
     Ok(pb::CheckMaterialResponse {
-        lacks_material: state.material(&key, &MaterialId(id)).is_none(),
+        lacks_material: state.material(&key, &MaterialId(id)).is_none() && !has_newer_state,
     })
 }

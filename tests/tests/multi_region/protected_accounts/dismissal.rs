@@ -1,8 +1,12 @@
 //! Dismissing a site that still runs.
 
 use super::{LOST, OWNER, PARTNER, STAND_IN, SUCCESSOR, Sites, WITNESS, encrypt, on};
+use kms_harness::aws_client::AwsClient;
 use kms_harness::calls::reported;
-use serde_json::json;
+use kms_harness::continuous_backup::use_region_store;
+use kms_harness::deleted_keys::{CLOCK_OFFSET_MS, move_clocks};
+use kms_harness::faults::DAY_MS;
+use serde_json::{Value, json};
 
 fn assert_refused(sites: &Sites, line: &str, reason: &str) {
     let outcome = format!("{:?}", sites.kmsctl(line));
@@ -14,7 +18,10 @@ fn assert_refused(sites: &Sites, line: &str, reason: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> anyhow::Result<()> {
-    let sites = Sites::start("dismiss_running").await?;
+    let cluster = Sites::configure("dismiss_running", &[LOST, SUCCESSOR, WITNESS]).await?;
+    use_region_store(&cluster, &cluster.nodes_of(SUCCESSOR)[0])?;
+    cluster.bring_up().await?;
+    let sites = Sites::form_council(cluster).await?;
     sites.protect(LOST).await?;
     let key = sites.create_key(OWNER, "alias/app", json!({})).await?;
     sites.create_imported_key(OWNER, "alias/imported").await?;
@@ -75,7 +82,33 @@ async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> a
     let encrypted = sites.call(STAND_IN, "Encrypt", encrypt("alias/app")).await?;
     assert_eq!(encrypted["KeyId"], key);
     reported(&sites.cluster, "fenced", "dismissed").await?;
+
+    Box::pin(delete_and_recover(&sites, &key, &encrypted["CiphertextBlob"])).await?;
     sites.cluster.passed();
+    Ok(())
+}
+
+/// The successor recovers a protected key of the retired region, under that region's ARN.
+async fn delete_and_recover(sites: &Sites, key: &str, ciphertext: &Value) -> anyhow::Result<()> {
+    let for_owner = format!("-c {SUCCESSOR} --for-region {LOST}");
+    sites.kmsctl(&format!("{for_owner} keys schedule-deletion {key} --days 7"))?;
+    for offset_ms in [DAY_MS, CLOCK_OFFSET_MS] {
+        move_clocks(&sites.cluster, SUCCESSOR, offset_ms).await?;
+    }
+
+    let recovery = |arn: &str| format!("-c {SUCCESSOR} backup recover-key {arn} --reason test");
+    sites
+        .prints(&format!("{} --dry-run", recovery(key)), "can be recovered")
+        .await?;
+    assert_refused(sites, &recovery(&key.replace(LOST, SUCCESSOR)), "does not exist");
+    assert!(sites.kmsctl(&recovery(key))?.contains("alias/app"));
+    assert!(sites.kmsctl(&recovery(key))?.contains("recovered already"));
+    sites.kmsctl(&format!("{for_owner} keys enable {key}"))?;
+
+    let client = AwsClient::new(&sites.cluster, SUCCESSOR, CLOCK_OFFSET_MS)?.signing_for(LOST);
+    let request = json!({ "CiphertextBlob": ciphertext });
+    let decrypted = client.kms(&sites.caller, "Decrypt", &request).await?;
+    assert_eq!(decrypted["KeyId"], key, "{decrypted}");
     Ok(())
 }
 

@@ -71,7 +71,7 @@ working and new keys wait. It needs a bucket, or a shared folder with backup.cre
         #[arg(long, short)]
         yes: bool,
     },
-    /// Verify that a backup is complete and signed by its region
+    /// Verify that a backup is complete and matches its signature
     #[command(after_help = "\
 This needs no root key. To check that the contents can also be decrypted, run `kmsd verify-backup`.
 Exits with status 8 if the backup is damaged.")]

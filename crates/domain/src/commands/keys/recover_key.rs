@@ -1,22 +1,30 @@
-//! Puts a deleted single-Region key back, from its last state in the backup store.
+//! Puts a deleted key back, from its last state in the backup store.
 //!
-//! The deleted incarnation stays deleted. A protected key returns as a new one, in an epoch above that of
-//! every tombstone, so the ordinary rules of replication reject late messages about its deletion.
+//! The deleted incarnation stays deleted. A key that other regions may know returns as the primary of a new one, in an
+//! epoch above that of every tombstone, so the ordinary rules of replication reject late messages about its deletion.
 
-use super::create_key::check_quota;
+mod checks;
+mod sites;
+
 use crate::commands::Outcome;
-use crate::feature_level::KEY_RECOVERY_LEVEL;
+use crate::commands::kmip::{request_copies, revived};
 use crate::model::backup::RecoverKey;
 use crate::model::history::History;
-use crate::model::identity::AccountStatus;
-use crate::model::key::{Key, KeyName, Material};
+use crate::model::key::{ImportTerm, Key, KeyName, Material};
+use crate::model::kmip::KmipObject;
+use crate::model::multi_region::{Link, Tombstone};
 use crate::model::rows::Region;
 use crate::model::setting::Setting;
 use crate::multi_region::keys::disables::{merge, new_disable};
-use crate::multi_region::keys::protection::{convert, may_have_copies};
+use crate::multi_region::keys::imports::add_term;
+use crate::multi_region::keys::protection::convert;
+use crate::multi_region::keys::replica_set::first_primary;
+use crate::multi_region::keys::shared_change::shared_change;
+use crate::multi_region::keys::tombstones::put_tombstone;
 use crate::rules::region::{check_wrapping_key, current_region};
-use crate::vocabulary::{Incarnation, KeyOrigin, RegionName, RegionSet};
-use crate::{Changes, KmsError, Reply, Row, State};
+use crate::vocabulary::{Incarnation, RegionSet};
+use crate::{Changes, Reply, Row, State};
+use sites::may_be_known_elsewhere;
 use std::sync::Arc;
 
 /// Writes the key, disabled, and all its materials. `keep_protected` then requests the partners' copies.
@@ -26,7 +34,7 @@ pub(crate) fn handle(state: &State, command: &RecoverKey) -> Outcome {
 
     let mut changes = Changes::none();
     for material in &command.materials {
-        if let Some(wrapped) = &material.wrapped {
+        for wrapped in material.wrapped_parts() {
             check_wrapping_key(state, wrapped)?;
         }
         changes.put(Row::Material(Arc::new(Material {
@@ -35,31 +43,55 @@ pub(crate) fn handle(state: &State, command: &RecoverKey) -> Outcome {
         })));
     }
 
+    let mut key = recovered_row(state, region, command);
+    let key_id = key.name.key_id;
+    if key_id.is_multi_region() {
+        withdraw_notices(state, &mut changes, &key.name);
+    }
+
+    if let Some(object) = recovered_object(state, &command.key) {
+        // Only the object's own flag withholds it, because no operation could enable its key.
+        key.enabled = true;
+        request_copies(state, &mut key, object, command.incarnation);
+        shared_change(state, &mut changes, key);
+    } else {
+        changes.put(Row::Key(Arc::new(key)));
+    }
+    Ok((Reply::KeyCreated { key_id }, changes))
+}
+
+/// Builds the key's row, without any replica.
+fn recovered_row(state: &State, region: &Region, command: &RecoverKey) -> Key {
+    let deleted = &command.key;
     let mut key = Key {
         enabled: false,
         deletion: None,
         multi_region: None,
-        ..command.key.clone()
+        ..deleted.clone()
     };
     // The prepared material of an unfinished rotation returns too, but only decrypts.
     key.rotation.pending = None;
 
-    if may_be_known_elsewhere(state, &command.key) {
+    if key.name.key_id.is_multi_region() {
+        key.multi_region = Some(Box::new(first_primary(state, region, command.incarnation)));
+        key.set_link(deleted.link_in_force().map(|_| Link {
+            in_force: true,
+            ..Link::default()
+        }));
+    } else if may_be_known_elsewhere(state, deleted) {
         key = convert(state, region, &key);
-        begin_incarnation(state, &mut key, command);
-        inherit_restrictions(state, region, &mut key, &command.key);
+        // A successor recovers the key under its owner's ARN.
+        if let Some((link, owner)) = key.link_mut().zip(deleted.owner()) {
+            link.owner = Some(owner.clone());
+        }
     }
 
-    let key_id = key.name.key_id;
-    changes.put(Row::Key(Arc::new(key)));
-    Ok((Reply::KeyCreated { key_id }, changes))
-}
-
-/// Whether another region may have a copy or a tombstone of the key.
-fn may_be_known_elsewhere(state: &State, deleted: &Key) -> bool {
-    deleted.multi_region.is_some()
-        || state.tombstone(&deleted.name).is_some()
-        || may_have_copies(state, deleted)
+    begin_incarnation(state, &mut key, command);
+    if key.shares_settings() || deleted.history().is_some() {
+        inherit_restrictions(state, region, &mut key, deleted);
+    }
+    await_imports(state, &mut key, &command.materials);
+    key
 }
 
 /// Stamps the key above all its earlier records. Those that a restore has made this region forget belong to
@@ -110,38 +142,40 @@ fn inherit_restrictions(state: &State, region: &Region, key: &mut Key, deleted: 
     key.set_history(Some(history.shared()));
 }
 
-fn unsupported(name: &KeyName, reason: &str) -> KmsError {
-    KmsError::UnsupportedOperation(format!("cannot recover key {}: {reason}", name.key_id))
-}
-
-fn check_kind(region: &Region, key: &Key) -> Result<(), KmsError> {
-    let reason = match (key.origin, key.owner()) {
-        (KeyOrigin::External, _) => "its material was imported, and imported material never returns",
-        (KeyOrigin::AwsCloudHsm | KeyOrigin::ExternalKeyStore, _) => {
-            "its material belongs to a custom key store"
-        }
-        (KeyOrigin::Kmip, _) => "it is a KMIP object",
-        (KeyOrigin::AwsKms, Some(owner)) if *owner != region.name => {
-            "this region had only a partner's copy. Recover the key in the region that owns it"
-        }
-        (KeyOrigin::AwsKms, _) => return Ok(()),
+/// Leaves an imported key as if its owner had deleted every material. The terms keep a restored successor from sending
+/// the bytes.
+fn await_imports(state: &State, key: &mut Key, materials: &[Material]) {
+    let Some(import) = &mut key.import else {
+        return;
     };
-    Err(unsupported(&key.name, reason))
+    let ids = || materials.iter().map(|material| material.material_id);
+
+    import.absent = ids().filter(|id| Some(*id) != import.pending).collect();
+    for id in ids() {
+        add_term(state, key, id, ImportTerm::DELETED);
+    }
 }
 
-fn check_materials(command: &RecoverKey) -> Result<(), KmsError> {
-    let RecoverKey { key, materials, .. } = command;
-    let are_generated = materials
-        .iter()
-        .all(|row| row.key == key.name && row.wrapped.is_some() && row.imported.is_none());
-    let has_current = materials
-        .iter()
-        .any(|row| Some(row.material_id) == key.current_material);
+/// Returns the KMIP object as its recovery leaves it, if the key is one.
+fn recovered_object(state: &State, deleted: &Key) -> Option<KmipObject> {
+    let mut object = revived(
+        state,
+        &deleted.name,
+        deleted.recorded_kmip_object()?,
+        state.log_time(),
+    );
+    object.is_disabled = true;
+    object.regions.extend(state.region().map(|own| own.name.clone()));
+    Some(object)
+}
 
-    if are_generated && has_current && materials.is_sorted_by(|one, next| one.sequence < next.sequence) {
-        Ok(())
-    } else {
-        Err(unsupported(&key.name, "its stored materials are inconsistent"))
+/// Stops telling other regions that a multi-Region key is gone. Those that have yet to learn it have no copy, so a
+/// region that is down need not delay the recovery.
+fn withdraw_notices(state: &State, changes: &mut Changes, name: &KeyName) {
+    if let Some(ended) = state.tombstone(name).filter(|ended| !ended.abandoned.is_empty()) {
+        let mut ended = Tombstone::clone(ended);
+        ended.abandoned.clear();
+        put_tombstone(state, changes, ended);
     }
 }
 
@@ -153,89 +187,23 @@ impl State {
             key: Key::clone(self.key(name)?),
             materials: self
                 .materials_of(*name, 0)
-                .map(|row| Material::clone(row))
+                .map(|row| without_imported_bytes(row))
                 .collect(),
             incarnation,
             survived_destruction: self.last_destruction(),
         })
     }
+}
 
-    /// Runs the checks of a recovery that need no backup.
-    ///
-    /// # Errors
-    /// The reason why the key cannot be recovered now.
-    pub fn check_recoverable(&self, name: &KeyName) -> Result<(), KmsError> {
-        self.check_fence()?;
-        self.check_not_witness(&current_region(self)?.name)?;
-        if !self.has_level(KEY_RECOVERY_LEVEL) {
-            let reason = format!(
-                "that needs feature level {KEY_RECOVERY_LEVEL}. Upgrade all nodes, and run `kmsctl region \
-                 raise-feature-level`"
-            );
-            return Err(unsupported(name, &reason));
-        }
-
-        if name.key_id.is_multi_region() {
-            let reason = "it is a multi-Region key or a KMIP object, whose copies no single region controls. \
-                          If its primary still exists, replicate that again";
-            return Err(unsupported(name, reason));
-        }
-        // Decrypt finds a key by its id alone, in any account.
-        if self.key_of_any_account(name.key_id).is_some() {
-            let text = format!("key id {} is in use", name.key_id);
-            return Err(KmsError::AlreadyExists(text));
-        }
-
-        let account = self.account(name.account);
-        if account.is_some_and(|account| account.status == AccountStatus::Deleted) {
-            return Err(unsupported(name, "its account has been deleted"));
-        }
-
-        if let Some(partner) = self.partner_unaware_of_deletion(name) {
-            let reason = format!(
-                "{partner} has not acknowledged its deletion. Try again when `kmsctl replication status` \
-                 shows that region as up to date"
-            );
-            return Err(unsupported(name, &reason));
-        }
-        check_quota(self, name)
+/// Imported bytes never return, because their owner decides where they exist. Their commitment lets the owner import
+/// them again.
+fn without_imported_bytes(material: &Material) -> Material {
+    let mut material = material.clone();
+    if let Some(imported) = &mut material.imported {
+        imported.expires = None;
+        imported.imported_in.clear();
+        material.wrapped = None;
+        material.revision = material.revision.saturating_add(1);
     }
-
-    /// Checks a recovery without making it.
-    ///
-    /// # Errors
-    /// The reason why the key cannot be recovered.
-    pub fn check_recovery(&self, command: &RecoverKey) -> Result<(), KmsError> {
-        let name = &command.key.name;
-        self.check_recoverable(name)?;
-        check_kind(current_region(self)?, &command.key)?;
-
-        // The times only identify the destructions, so a wrong clock cannot reorder one and the deletion.
-        let destruction = self.last_destruction();
-        if destruction.is_some() && destruction != command.survived_destruction {
-            let reason = "a destruction began after its last stored state, which makes its deletion final";
-            return Err(unsupported(name, reason));
-        }
-        check_materials(command)
-    }
-
-    /// The regions that must confirm to the proposer of a recovery that they have no copy of the key. After a
-    /// failover or a restore, one of them may be its primary without this region's knowledge.
-    pub fn possible_holders_of(&self, deleted: &Key) -> Vec<RegionName> {
-        let tombstone = self.tombstone(&deleted.name).zip(self.region());
-        let has_told_all = tombstone.is_some_and(|(ended, own)| {
-            ended.stamp.epoch.region == own.name && self.ended_by(&ended.stamp.epoch).is_none()
-        });
-        if (has_told_all && !may_have_copies(self, deleted)) || !may_be_known_elsewhere(self, deleted) {
-            return Vec::new();
-        }
-
-        self.sites().map(|peer| peer.name.clone()).collect()
-    }
-
-    fn partner_unaware_of_deletion(&self, name: &KeyName) -> Option<&RegionName> {
-        let tombstone = self.tombstone(name)?;
-        let mut notified = tombstone.abandoned.keys().chain(&tombstone.report_to);
-        notified.find(|region| self.peer(region).is_some())
-    }
+    material
 }

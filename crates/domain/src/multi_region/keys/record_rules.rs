@@ -7,7 +7,7 @@ use crate::State;
 use crate::fault_injection::{Fault, is_injected, keys_per_account};
 use crate::feature_level::{
     DECLINES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, MANAGEMENT_LEVEL, READMISSION_LEVEL, REFORM_COUNCIL_LEVEL,
-    REVOKED_TAKEOVER_LEVEL,
+    REVOKED_TAKEOVER_LEVEL, WIDER_RECOVERY_LEVEL,
 };
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
@@ -37,6 +37,7 @@ named_rules! {
         NotMultiRegion,
         /// The record is for an incarnation of the replica that has a tombstone here. Reply `Gone`. For a protected key,
 /// so is a newer record for another incarnation. The primary then requests a new one, which the copy here adopts.
+        /// A discarded copy of a multi-Region key also counts as deleted if the record names no incarnation.
         IncarnationDeleted,
         /// The record is for another incarnation than the copy here, and is not newer. Reply `Stale`.
         OtherIncarnationOutdated(RecordStamp),
@@ -154,7 +155,16 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
         key.owner().is_some() && view.creation.is_some() && record.stamp > known && !has_ended(state, view);
     if view.replica_incarnation != copy.incarnation && !is_renamed {
         let is_unknown = view.replica_incarnation == Incarnation::UNKNOWN;
-        return if has_ended(state, view) || (key.owner().is_some() && record.stamp > known && !is_unknown) {
+        // A third site may have reported the deletion of a key that was recovered since. The discarded copy sends no more
+        // claims, so the new primary would never learn its incarnation, and would wait for it.
+        let is_discarded = is_unknown
+            && key.owner().is_none()
+            && key.was_destroyed()
+            && state.has_level(WIDER_RECOVERY_LEVEL);
+        return if has_ended(state, view)
+            || is_discarded
+            || (key.owner().is_some() && record.stamp > known && !is_unknown)
+        {
             RecordRule::IncarnationDeleted
         } else if record.stamp <= known {
             RecordRule::OtherIncarnationOutdated(known)

@@ -7,7 +7,7 @@ use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{
     CANCELLATIONS_LEVEL, DELETION_NOTICES_LEVEL, FORGOTTEN_ACTIONS_LEVEL, REFORM_COUNCIL_LEVEL,
     REJOIN_AFTER_HANDOVER_LEVEL, REVOKED_TAKEOVER_LEVEL, SINGLE_TAKEOVER_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL,
-    TOMBSTONE_HISTORY_LEVEL,
+    TOMBSTONE_HISTORY_LEVEL, WIDER_RECOVERY_LEVEL,
 };
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::{MultiRegion, RecordStamp};
@@ -442,9 +442,15 @@ impl State {
             .and_then(|number| self.resolution(number));
         let had_role = was_primary && loss.is_none_or(|loss| ended.deleted_at < loss.motion.time);
 
+        // A later epoch than that of the deletion belongs to a recovery, which a restore has made this region forget.
+        let is_recovered = key.key_id.is_multi_region()
+            && ended.stamp.epoch.incarnation != own.incarnation
+            && held.epoch.counter > ended.stamp.epoch.counter
+            && self.has_level(WIDER_RECOVERY_LEVEL);
+
         // A protected key's cause may be that of a discarded copy, which rests on one peer's word.
         let is_destroyed_object = key.key_id.is_multi_region() && !ended.deleted_by.is_empty();
         let is_of_all_copies = ended.incarnation == Incarnation::ALL || is_destroyed_object;
-        had_role || (is_of_all_copies && *held <= ended.stamp)
+        (had_role && !is_recovered) || (is_of_all_copies && *held <= ended.stamp)
     }
 }

@@ -4,7 +4,7 @@ use super::{INVALID_STATE, TestRegion};
 use crate::model::command::ScheduleKeyDeletion;
 use crate::model::key::KeyName;
 use crate::model::key_store::{CountEncryptions, CreateKeyInStore, EncryptionCount};
-use crate::tests::test_region::make_multi_region;
+use crate::tests::test_region::{key_name, make_multi_region};
 use crate::vocabulary::ConnectionState::{Connected, Connecting, Disconnected, Failed};
 use crate::vocabulary::KeyStoreType::{AwsCloudHsm, ExternalKeyStore};
 use crate::vocabulary::{KeyOrigin, KeySpec, KeyStoreType};
@@ -28,6 +28,25 @@ fn state_of(region: &TestRegion, key: KeyName) -> KeyState {
 fn exception_of(region: &TestRegion, key: KeyName, operation: Operation) -> Option<&'static str> {
     let checked = UsableKey::check(&region.state, &key, operation);
     checked.err().map(|error| error.exception())
+}
+
+#[test]
+fn key_of_an_external_key_store_is_recovered_unless_its_external_key_is_taken() {
+    let (mut region, store) = TestRegion::with_store(ExternalKeyStore, Connected);
+    region.allow_wider_recovery();
+    let key = region.add_key_to(store, 1);
+    let recovery = region.delete_for_good(key);
+
+    let same_external_key =
+        |command: &mut CreateKeyInStore| command.store.xks_key_id = Some("external-1".to_owned());
+    region
+        .run(region.key_creation(store, 2, same_external_key))
+        .expect("created");
+    region.refuses_recovery(&recovery, "now uses its external key");
+
+    region.delete_for_good(key_name(2));
+    region.run(Command::RecoverKey(recovery)).expect("recovered");
+    assert_eq!(state_of(&region, key), KeyState::Disabled);
 }
 
 #[test]

@@ -57,7 +57,12 @@ pub(super) fn creation(world: &mut World, here: usize, text: &str) -> CreateKmip
     }
 }
 
-fn set_state(world: &mut World, here: usize, name: KeyName, state: KmipState) -> Result<Reply, KmsError> {
+pub(super) fn set_state(
+    world: &mut World,
+    here: usize,
+    name: KeyName,
+    state: KmipState,
+) -> Result<Reply, KmsError> {
     let (key, object) = world.regions[here].state.kmip_object(&name).unwrap();
     let command = ChangeKmipObject {
         key: name,

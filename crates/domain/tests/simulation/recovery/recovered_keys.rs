@@ -107,9 +107,15 @@ pub(super) fn recover(world: &mut World, here: usize, key: &KeyName, stored: &St
         .check_recovery(&command)
         .map_err(|error| error.to_string())?;
 
+    let last_epoch = state
+        .last_epoch_of(&command.key)
+        .filter(|_| command.key.owner() != Some(&world.regions[here].name));
     for name in state.possible_holders_of(&command.key) {
         let holder = &world.regions[world.index_of(&name)];
-        if holder.cut_off || holder.state.key(key).is_some() {
+        let has_newer_state = last_epoch
+            .as_ref()
+            .is_some_and(|epoch| holder.state.was_last_primary_after(key, epoch.counter));
+        if holder.cut_off || holder.state.key(key).is_some() || has_newer_state {
             return Err(format!("{name} has not acknowledged the deletion"));
         }
     }

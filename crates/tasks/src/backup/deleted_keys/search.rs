@@ -193,14 +193,14 @@ impl Search<'_> {
         let view = self.creator.raft.view();
         view.state.check_recovery(&command)?;
         for material in &mut command.materials {
-            let wrapped = keyring.rewrap_from(&view.state, stored_keyring, stored, material)?;
-            material.wrapped = Some(wrapped);
+            keyring.rewrap_from(&view.state, stored_keyring, stored, material)?;
         }
 
+        let aliases = stored.visible_aliases(&command.key).cloned().collect();
         let known_until = observed.deleted_at.unwrap_or(observed.log_time);
         Ok(Some(DeletedKey {
             command,
-            aliases: stored.aliases_of_key(&self.key).cloned().collect(),
+            aliases: aliases,
             grants: stored.grants_on(self.key).cloned().collect(),
             backup: backup.file.location.to_string(),
             known_until,
@@ -218,6 +218,9 @@ impl Search<'_> {
                 "The key's last state came from a restore, and lacks any changes between the restored \
                  backup and the key's original deletion."
                     .to_owned()
+            }
+            _ if last_row.is_some_and(|key| self.running.may_have_missed_changes(key)) => {
+                "This region had only a copy of the key, whose primary may have changed it later.".to_owned()
             }
             None => format!(
                 "The replay ends at {:.0}, before the key's deletion.",

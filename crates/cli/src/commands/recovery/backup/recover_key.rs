@@ -33,12 +33,14 @@ const GRANTS: &[Column] = &[
 #[derive(Args, Debug)]
 #[command(after_help = "\
 A node finds the key's last state in the backup store. The key returns disabled, with its ARN, generated materials,
-policy and tags. Its grants and aliases are only listed. The command is safe to interrupt and to repeat.
+policy and tags. Its grants and aliases are only listed. If the policy names no administrator that still exists, the
+key's account may manage it. Recover a multi-Region key where its primary was, and a retired region's protected key at
+the successor. The command is safe to interrupt and to repeat.
 
 Example:
   kmsctl -c us-east-1 backup recover-key KEY_ARN --reason INC-4211")]
 pub(crate) struct RecoverKey {
-    /// ARN of the deleted single-Region key
+    /// ARN of the deleted key
     #[arg(value_name = "ARN")]
     key_arn: String,
     /// Reason for the audit trail, such as an incident number
@@ -91,13 +93,27 @@ impl RecoverKey {
             return format!("{arn} exists: it has been recovered already, or was never deleted.");
         }
 
+        let next_step = if response.is_kmip_object {
+            "an operator runs `kmsctl kmip recover`"
+        } else if response.awaits_import {
+            "its owner imports the same material again, and runs `kmsctl keys enable`"
+        } else {
+            "its owner runs `kmsctl keys enable`"
+        };
         let headline = if response.recovered {
-            format!("Recovered {arn}.\nIt is disabled until its owner runs `kmsctl keys enable`.")
+            format!("Recovered {arn}.\nIt is disabled until {next_step}.")
         } else {
             format!("{arn} can be recovered. Nothing was changed.")
         };
         let mut parts = vec![headline, output::record(value, FOUND)];
 
+        if response.adds_administrator {
+            parts.push(
+                "The key's policy names no administrator that still exists. The recovery adds the statement \
+                 ManageRecoveredKey, which lets the key's account enable the key and change its policy."
+                    .to_owned(),
+            );
+        }
         if let Some(reason) = &response.incomplete_reason {
             parts.push(format!(
                 "Warning: later rotations and revocations may be missing. {reason}"

@@ -21,6 +21,9 @@ impl Invariant for DeletedStaysDeleted {
         let here = &entry.here.name;
         if matches!(entry.proposal.command, Command::RecoverKey(_)) {
             check_recovery(entry)?;
+            for key in key_changes(entry).filter_map(|(_, after)| after) {
+                self.keys.remove(&key.name);
+            }
         }
         let site = entry.here.region().incarnation;
         for (before, after) in key_changes(entry) {
@@ -64,7 +67,8 @@ fn check_recovery(entry: &AppliedEntry<'_>) -> Result<(), String> {
         let is_new = tombstone
             .zip(key.multi_region.as_deref())
             .is_none_or(|(ended, copy)| ended.stamp < copy.stamp() && !ended.covers(copy.incarnation));
-        if !is_new || key.enabled || key.deletion.is_some() {
+        let is_usable = key.enabled && !key.is_disabled_kmip_object();
+        if !is_new || is_usable || key.deletion.is_some() {
             return Err(format!("{} did not return as a new, disabled key", key.name));
         }
     }

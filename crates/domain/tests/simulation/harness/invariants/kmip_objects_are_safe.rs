@@ -73,6 +73,7 @@ const fn may_change_objects(command: &Command) -> bool {
         Command::CreateKmipObject(_)
             | Command::ChangeKmipObject(_)
             | Command::ReplicateKmipObject(_)
+            | Command::RecoverKey(_)
             | Command::RecoverKmipObject(_)
             | Command::DisableKmipCopy(_)
             | Command::AcceptShipment(_)
