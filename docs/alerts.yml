@@ -407,7 +407,7 @@ groups:
         for: 0s
         labels: { severity: warning }
         annotations:
-          summary: "Callers in {{ $labels.region }} still need a key that is pending deletion."
+          summary: "Callers in {{ $labels.region }} may still need a key that is pending deletion."
           runbook: "`kmsctl status` names the keys. Find the callers, or have the deletion cancelled: docs/operations/monitoring.md."
       - alert: KmsXksCertificateExpires
         expr: min by (region, store) (kms_xks_certificate_expires_timestamp_seconds) - time() < 14 * 86400

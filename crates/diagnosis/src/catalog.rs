@@ -111,7 +111,7 @@ catalog! {
     /// Imported material expires within 14 days, or is missing while callers need it.
     KeyMaterialExpires = "key_material_expires",
         "kms_key_material_expires_timestamp_seconds", "KmsKeyMaterialExpires", "operations/monitoring";
-    /// A key has refused an authorized cryptographic call because it is pending deletion.
+    /// A key is pending deletion, but was used shortly before, or has refused an authorized cryptographic call.
     DeletingNeededKey = "deleting_needed_key",
         "kms_pending_deletion_calls_total", "KmsDeletingNeededKey", "operations/monitoring";
     /// After a failover, no copy of some keys could become primary.

@@ -115,3 +115,9 @@ pub mod internal {
         pub use crate::concord::kms::internal::usage::v1;
     }
 }
+
+/// How many days before the request for its deletion a key's last use counts as recent.
+pub const RECENT_USE_DAYS: u32 = 30;
+
+/// The description of the keys that `kmsctl disaster drill` uses and then deletes. Nothing needs them afterwards.
+pub const DRILL_KEY_DESCRIPTION: &str = "disaster drill";

@@ -20,6 +20,7 @@ pub mod last_uses;
 mod late_keys;
 pub mod marker;
 pub mod metadata;
+pub mod needed_keys;
 pub mod operation_metrics;
 pub mod page;
 pub mod policies;

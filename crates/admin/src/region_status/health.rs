@@ -56,11 +56,7 @@ impl AdminCall {
             restart_problems,
             snapshot_damage: self.raft.snapshot_health().damage,
             expiring_keys: key_warnings::expiring(&self.service.refused_keys, view, now),
-            needed_keys_pending_deletion: key_warnings::pending_deletion(
-                &self.service.refused_keys,
-                view,
-                now,
-            ),
+            needed_keys_pending_deletion: key_warnings::pending_deletion(&self.service, view, now),
             configuration,
             unprotected_keys: self
                 .config

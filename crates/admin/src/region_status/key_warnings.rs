@@ -6,6 +6,8 @@ use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::Timestamp;
 use kms_proto::admin::v1::KeyWarning;
 use kms_raft::View;
+use kms_service::Service;
+use kms_service::needed_keys::needed_keys;
 use kms_service::refused_keys::{RefusalCause, RefusedKeys};
 use std::collections::BTreeSet;
 
@@ -41,16 +43,26 @@ pub(super) fn expiring(refused: &RefusedKeys, view: &View, now: Timestamp) -> Ve
     warnings
 }
 
-/// Returns the keys that have refused callers because they are pending deletion, in the order of their
-/// deletion.
-pub(super) fn pending_deletion(refused: &RefusedKeys, view: &View, now: Timestamp) -> Vec<KeyWarning> {
+/// Returns the keys that are pending deletion although callers may need them, the most urgent first.
+pub(super) fn pending_deletion(service: &Service, view: &View, now: Timestamp) -> Vec<KeyWarning> {
     let date_of = |key: &KeyName| view.state.key(key)?.deletion?.shown_date;
-    let mut refusals = refused.current(RefusalCause::Deletion, view, now);
-    refusals.sort_by_cached_key(|refusal| date_of(&refusal.key).unwrap_or(Timestamp(u64::MAX)));
+    let mut needed = Vec::from_iter(needed_keys(&service.refused_keys, &service.usage, view, now));
 
-    refusals
+    // A refusal is the stronger sign, so mere uses must not crowd it out.
+    needed.sort_by_cached_key(|(key, need)| {
+        (
+            need.refused_at.is_none(),
+            date_of(key).unwrap_or(Timestamp(u64::MAX)),
+        )
+    });
+    needed
         .iter()
-        .filter_map(|refusal| warning(&view.state, &refusal.key, date_of(&refusal.key), Some(refusal.at)))
+        .filter_map(|(key, need)| {
+            Some(KeyWarning {
+                used_at: need.used_at.map(time),
+                ..warning(&view.state, key, date_of(key), need.refused_at)?
+            })
+        })
         .take(KEYS_MAX)
         .collect()
 }
@@ -71,5 +83,6 @@ fn warning(
         key_arn: arn.to_string(),
         deadline: deadline.map(time),
         refused_at: refused_at.map(time),
+        used_at: None,
     })
 }

@@ -47,7 +47,12 @@ fn material_expires(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
 fn deleting_needed_key(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let now_s = topology.observations.now_s;
     let mut keys = reported_keys(region, |health| &health.needed_keys_pending_deletion);
-    keys.sort_by_key(|key| key.deadline.map_or(i64::MAX, |at| at.seconds));
+    keys.sort_by_key(|key| {
+        (
+            key.refused_at.is_none(),
+            key.deadline.map_or(i64::MAX, |at| at.seconds),
+        )
+    });
 
     let summary = summarize(&keys, now_s, |key| {
         let when = match key.deadline {
@@ -60,23 +65,28 @@ fn deleting_needed_key(topology: &Topology<'_>, region: &Region<'_>) -> Option<P
     // The key id also finds the records of a stand-in, whose copy has another ARN.
     let searches = keys.iter().take(NAMED_KEYS_MAX).map(|key| {
         let key_id = key.key_arn.rsplit('/').next()?;
-        topology.command(region, &["audit", "search", "--on", key_id, "--failed"])
+        let mut search = vec!["audit", "search", "--on", key_id];
+        search.extend(key.refused_at.map(|_| "--failed"));
+        topology.command(region, &search)
     });
 
     let problem = Problem::warning(ProblemKind::DeletingNeededKey, region, summary)
-        .effect("Callers still need such a key. Once it is deleted, its ciphertexts cannot be decrypted.")
+        .effect("Callers may still need such a key. Once it is deleted, its ciphertexts cannot be decrypted.")
         .advice("To keep the key, have its owner run `kmsctl keys cancel-deletion KEY` and `kmsctl keys enable KEY`.")
         .run("find the callers", searches);
     Some(problem)
 }
 
-/// Merges the nodes' lists, and keeps the newest refusal of each key.
+/// Merges the nodes' lists, and keeps the newest refusal or else the newest use of each key.
 fn reported_keys<'a>(region: &Region<'a>, list: fn(&NodeHealth) -> &Vec<KeyWarning>) -> Vec<&'a KeyWarning> {
     let mut keys: Vec<&KeyWarning> = region
         .node_health()
         .flat_map(|(_, health)| list(health))
         .collect();
-    keys.sort_by_cached_key(|key| (key.key_arn.clone(), Reverse(key.refused_at.map(|at| at.seconds))));
+    keys.sort_by_cached_key(|key| {
+        let signs = [key.refused_at, key.used_at].map(|at| at.map(|at| at.seconds));
+        (key.key_arn.clone(), Reverse(signs))
+    });
     keys.dedup_by(|one, other| one.key_arn == other.key_arn);
     keys
 }
@@ -90,9 +100,14 @@ fn summarize(keys: &[&KeyWarning], now_s: i64, describe: impl Fn(&KeyWarning) ->
     let mut sentences = Vec::new();
     for &key in keys.iter().take(NAMED_KEYS_MAX) {
         sentences.push(describe(key));
-        if let Some(at) = key.refused_at {
-            let age_s = now_s.saturating_sub(at.seconds).max(0).unsigned_abs();
-            sentences.push(format!("A caller was refused {} ago.", duration(age_s)));
+        for (at, event) in [
+            (key.used_at, "It was last used"),
+            (key.refused_at, "A caller was refused"),
+        ] {
+            if let Some(at) = at {
+                let age_s = now_s.saturating_sub(at.seconds).max(0).unsigned_abs();
+                sentences.push(format!("{event} {} ago.", duration(age_s)));
+            }
         }
     }
     if keys.len() > NAMED_KEYS_MAX {

@@ -15,6 +15,7 @@ use kms_platform::config::Config;
 use kms_platform::logging;
 use kms_service::audit::Audit;
 use kms_service::refused_keys::RefusedKeys;
+use kms_service::usage::KeyUsages;
 use kms_storage::DataFolder;
 use metrics::{counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -99,7 +100,7 @@ kms_peer_region_clock_offset_seconds How far a peer region's time is ahead of th
 kms_peer_region_silent_seconds Time since a peer region last responded to the node's heartbeats.
 kms_peer_regions Regions that this region is paired with.
 kms_pending_deletion_calls_total Authorized cryptographic calls that were refused because their key is pending deletion.
-kms_pending_deletion_needed_keys Keys that are still pending deletion, and have refused a call on this node.
+kms_pending_deletion_needed_keys Keys that are pending deletion, and were used shortly before or have refused a call on this node.
 kms_previous_kms_calls_total Ciphertexts for a previous KMS, by outcome.
 kms_protection_incomplete 1 if a protected account or a witness is not as configured.
 kms_raft_applied_index Index of the last log entry that the node has applied.
@@ -170,6 +171,7 @@ pub(super) struct MetricSources {
     clock: Clock,
     audit: Arc<Audit>,
     refused_keys: Arc<RefusedKeys>,
+    usage: Arc<KeyUsages>,
     readiness: Readiness,
     tls: ListenerTls,
     started_at: Instant,
@@ -187,6 +189,7 @@ impl From<&Running> for MetricSources {
             clock: running.clock.clone(),
             audit: Arc::clone(&running.audit),
             refused_keys: Arc::clone(&running.refused_keys),
+            usage: Arc::clone(&running.usage),
             readiness: running.readiness.clone(),
             tls: running.tls.clone(),
             started_at: running.started_at,

@@ -9,6 +9,7 @@ use kms_harness::faults::move_clock;
 use kms_harness::imports::{import, import_request_for, prepare_import, rotate_now};
 use kms_harness::metrics::gauge;
 use kms_harness::names::NodeName;
+use kms_harness::terminal::on_terminal;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_proto::kms::v1::{CreateKeyRequest, ImportKeyMaterialRequest};
@@ -28,6 +29,7 @@ async fn deletion_and_expiry_warn_until_the_owner_acts() -> anyhow::Result<()> {
     let cluster = TestCluster::start("status-keys", &[US], 1).await?;
     deny_a_caller(&cluster).await?;
     delete_a_needed_key(&cluster).await?;
+    delete_a_used_key(&cluster).await?;
     let_an_older_material_expire(&cluster).await?;
     cluster.passed();
     Ok(())
@@ -80,6 +82,43 @@ async fn delete_a_needed_key(cluster: &Cluster) -> anyhow::Result<()> {
 
     cluster.kmsctl(&["keys", "cancel-deletion", &key_id])?;
     assert_eq!(metric(cluster, "kms_pending_deletion_needed_keys")?, 0.0);
+    expect_resolved(cluster, DELETING, US).await
+}
+
+/// No caller is refused here.
+async fn delete_a_used_key(cluster: &Cluster) -> anyhow::Result<()> {
+    let mut kms = any_kms(cluster, US)?;
+    let key_id = create_key(&mut kms, false).await?;
+    encrypt(&mut kms, &key_id, b"x").await?;
+
+    let (status, screen) = on_terminal(cluster, US, &format!("keys schedule-deletion {key_id}"), "no")?;
+    assert!(
+        status != Some(0) && screen.contains("was last used at"),
+        "{screen}"
+    );
+    assert_eq!(describe(&mut kms, &key_id).await?.key_state, "Enabled");
+
+    let script = super::kmsctl(cluster, &cluster.kmsctl_config())
+        .args(["keys", "schedule-deletion", &key_id])
+        .output()?;
+    let warning = String::from_utf8(script.stderr)?;
+    assert!(
+        script.status.success() && warning.contains("was last used at"),
+        "{warning}"
+    );
+
+    reported(cluster, DELETING, "It was last used").await?;
+    let problem = expect_problem(cluster, DELETING, US, AT_MOST_WARNINGS).await?;
+    assert!(run_printed_commands(cluster, &problem)?.contains("Encrypt"));
+
+    // Unlike a refusal, the use outlasts a restart.
+    cluster.stop_all()?;
+    cluster.start_all()?;
+    cluster.region_ready(US).await?;
+    reported(cluster, DELETING, &key_id).await?;
+    assert_eq!(metric(cluster, "kms_pending_deletion_needed_keys")?, 1.0);
+
+    cluster.kmsctl(&["keys", "cancel-deletion", &key_id])?;
     expect_resolved(cluster, DELETING, US).await
 }
 

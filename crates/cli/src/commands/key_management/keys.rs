@@ -1,8 +1,10 @@
 //! `kmsctl keys`: manages keys from creation to deletion.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use kms_proto::RECENT_USE_DAYS;
 use kms_proto::kms::v1::{
     CancelKeyDeletionRequest, CreateKeyRequest, DescribeKeyResponse, DisableKeyRequest, EnableKeyRequest,
     GetKeyLastUsageRequest, ListKeysRequest, ReplicateKeyRequest, ScheduleKeyDeletionRequest, Tag,
@@ -12,11 +14,14 @@ use serde_json::Value;
 
 use crate::commands::key_stores::optional_id_of;
 use crate::commands::multi_region::wait::describe;
+use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::pages::{self, Page};
 use crate::session::Session;
 use crate::{json, output, parse};
+
+const DAY_S: i64 = 86_400;
 
 /// Commands on keys.
 #[derive(Debug, Subcommand)]
@@ -59,12 +64,18 @@ pub(crate) enum KeysCommand {
         description: String,
     },
     /// Schedule the deletion of a key and its material after a waiting period
+    #[command(after_help = "\
+If the key was used in the last 30 days, the command says when, and asks for confirmation on a terminal.
+`kmsctl status` then warns until the key is deleted or the deletion is cancelled.")]
     ScheduleDeletion {
         /// Key ID or key ARN
         key: String,
         /// Waiting period in days, 7 to 30 [default: 30]
         #[arg(long)]
         days: Option<i32>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Cancel a scheduled deletion; the key stays disabled until you enable it
     CancelDeletion {
@@ -206,7 +217,7 @@ impl KeysCommand {
             Self::UpdateDescription { key, description } => {
                 update_description(session, key, description).await
             }
-            Self::ScheduleDeletion { key, days } => schedule_deletion(session, key, *days).await,
+            Self::ScheduleDeletion { key, days, yes } => schedule_deletion(session, key, *days, *yes).await,
             Self::CancelDeletion { key } => cancel_deletion(session, key).await,
         }
     }
@@ -363,7 +374,42 @@ async fn update_description(session: &Session, key: &str, description: &str) -> 
     output::done(session.format(), &format!("updated the description of {key}"))
 }
 
-async fn schedule_deletion(session: &Session, key: &str, days: Option<i32>) -> Result<(), Failure> {
+/// Describes the key's last use, if that is recent. A caller may delete a key without being allowed to read its last
+/// use, and a stand-in does not know it, so a failure stops nothing.
+async fn recent_use(session: &Session, key: &str) -> Option<String> {
+    let request = GetKeyLastUsageRequest {
+        key_id: key.to_owned(),
+    };
+    let usage = session.kms().ok()?.call(request).await.ok()?.key_last_usage?;
+    let at = usage.timestamp?;
+
+    let age_s = jiff::Timestamp::now().as_second().saturating_sub(at.seconds);
+    (age_s <= i64::from(RECENT_USE_DAYS) * DAY_S).then(|| {
+        format!(
+            "{key} was last used at {}, for {}. Its callers will be refused at once, and its data cannot be \
+             decrypted after the waiting period.",
+            json::time(at.seconds, 0),
+            usage.operation.unwrap_or_default()
+        )
+    })
+}
+
+async fn schedule_deletion(
+    session: &Session,
+    key: &str,
+    days: Option<i32>,
+    yes: bool,
+) -> Result<(), Failure> {
+    if let Some(warning) = Box::pin(recent_use(session, key)).await {
+        // The deletion can be cancelled, so a script needs no --yes. One that was started from a terminal inherits
+        // standard input, but usually captures the output.
+        if !yes && io::stdin().is_terminal() && io::stdout().is_terminal() {
+            confirm(&warning, false)?;
+        } else {
+            output::print_stderr(&format!("warning: {warning}"));
+        }
+    }
+
     let request = ScheduleKeyDeletionRequest {
         key_id: key.to_owned(),
         pending_window_in_days: days,

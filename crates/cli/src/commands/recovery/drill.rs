@@ -25,7 +25,7 @@ use crate::session::Session;
 /// The number of test keys.
 const PROBES: usize = 20;
 
-/// The description of the test keys, and the reason stored in the resolution.
+/// The reason stored in the resolution.
 const DRILL: &str = "disaster drill";
 
 /// The rotation period set on each test key just before the failover, to check that the change survives.
@@ -267,7 +267,7 @@ impl DrillRun<'_> {
     async fn create_probe(&mut self) -> Result<(), Failure> {
         let request = CreateKeyRequest {
             multi_region: Some(true),
-            description: Some(DRILL.to_owned()),
+            description: Some(kms_proto::DRILL_KEY_DESCRIPTION.to_owned()),
             ..Default::default()
         };
         let created = self.lost.call(request).await?.key_metadata;
@@ -282,7 +282,7 @@ impl DrillRun<'_> {
         let request = ReplicateKeyRequest {
             key_id,
             replica_region: self.drill.to.clone(),
-            description: Some(DRILL.to_owned()),
+            description: Some(kms_proto::DRILL_KEY_DESCRIPTION.to_owned()),
             ..Default::default()
         };
         self.lost.call(request).await.map(drop)

@@ -10,7 +10,9 @@ use kms_domain::vocabulary::Timestamp;
 use kms_platform::clock::Clock;
 use kms_raft::{Node, NodeStatus, Role, View};
 use kms_service::audit::Audit;
+use kms_service::needed_keys::needed_keys;
 use kms_service::refused_keys::{RefusalCause, RefusedKeys};
+use kms_service::usage::KeyUsages;
 use metrics::{counter, gauge};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use std::collections::BTreeSet;
@@ -33,7 +35,7 @@ pub(super) fn read_gauges(node: &MetricSources) {
 
     let now = node.clock.now();
     read_outbox(&view.state, now);
-    read_key_warnings(&node.refused_keys, &view, now);
+    read_key_warnings(&node.refused_keys, &node.usage, &view, now);
     gauge!("kms_kmip_objects_with_problems").set(number(kmip_problems(&view.state, now).len() as u64));
 }
 
@@ -93,8 +95,8 @@ fn read_rows(state: &State) {
     gauge!("kms_outbox_rows").set(number(state.outbox_len() as u64));
 }
 
-fn read_key_warnings(refused: &RefusedKeys, view: &View, now: Timestamp) {
-    let needed = refused.current(RefusalCause::Deletion, view, now);
+fn read_key_warnings(refused: &RefusedKeys, usages: &KeyUsages, view: &View, now: Timestamp) {
+    let needed = needed_keys(refused, usages, view, now);
     gauge!("kms_pending_deletion_needed_keys").set(number(needed.len() as u64));
     // The counter must exist before the first refusal, or Prometheus would see no increase.
     counter!("kms_pending_deletion_calls_total").increment(0);
