@@ -226,5 +226,7 @@ async fn tamper(cluster: &Cluster, stream: &Store, auditors: [&Auditor; 2]) -> a
     );
 
     stream.put(second, original).await?;
-    auditors[1].intact(&[]).map(drop)
+    let newest = auditors[0].intact(&[])?.pop().unwrap_or_default();
+    let signer = newest["SignedBy"].as_str().context("there is no key")?;
+    auditors[1].intact(&["--signed-by", signer]).map(drop)
 }
