@@ -219,3 +219,7 @@ pub const DEFAULT_PROTECTION_LEVEL: u32 = 15;
 /// A restored region stays fenced until its lost revocations are decided, and applies an accepted one when its subject
 /// arrives. The old nodes of a restored region can fence themselves on the word of the backup store.
 pub const DECIDED_REVOCATIONS_LEVEL: u32 = 15;
+
+/// A multi-Region key, a KMIP object, an imported key, a key in an external key store and the protected key of a dismissed
+/// site can be recovered too.
+pub(crate) const WIDER_RECOVERY_LEVEL: u32 = 15;

@@ -119,3 +119,9 @@ pub mod internal {
 /// Stands for an account id in ProtectAccount, in a node's health and in a topology. It means every account that has
 /// no setting of its own, and has not opted out.
 pub const EVERY_ACCOUNT: &str = "*";
+
+/// How many days before the request for its deletion a key's last use counts as recent.
+pub const RECENT_USE_DAYS: u32 = 30;
+
+/// The description of the keys that `kmsctl disaster drill` uses and then deletes. Nothing needs them afterwards.
+pub const DRILL_KEY_DESCRIPTION: &str = "disaster drill";

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const OTHER_CHANGES_MAX: usize = 100_000;
 
 /// How far a node's clock may have been behind log time.
-const CLOCK_SKEW_MS: u64 = 60_000;
+pub(super) const CLOCK_SKEW_MS: u64 = 60_000;
 
 /// The end of the part of an incarnation's log that a restore has kept or examined.
 #[derive(Debug, Clone, Copy)]

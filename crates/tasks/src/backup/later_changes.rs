@@ -37,6 +37,11 @@ impl LaterChanges {
         self.examined.map(|end| end.index)
     }
 
+    /// The end of the part of the log that was restored or examined.
+    pub(super) fn end(&self, restored: &Replay) -> LogEnd {
+        self.examined.unwrap_or_else(|| end_of(restored))
+    }
+
     /// Records why some revocations may be missing from the list.
     pub(super) fn add_gap(&mut self, reason: impl Display) {
         self.gaps.push(Revocation::Manual(format!(
@@ -67,7 +72,7 @@ impl LaterChanges {
         let is_newest =
             may_be_newest && !self.has_chosen_end && self.examined.is_none() && self.gaps.is_empty();
 
-        let end = self.examined.unwrap_or_else(|| end_of(restored));
+        let end = self.end(restored);
         let archived = later_revocations(config, &restored.state, end, is_newest).await;
 
         // A gap names no revocation, so it fails the status but does not hold the fence.
