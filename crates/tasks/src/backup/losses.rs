@@ -194,6 +194,14 @@ async fn compare(
         let last = contents.replay.last;
         // A deposed leader's disk can have a longer log that lacks committed entries.
         let was_deposed = matches!(contents.origin, Origin::Survivor(_)) && own.last_term > last.term;
+        // So can an old copy of a disk, whose log has gone on since it was put back.
+        let was_rolled_back = !region.rollback_reporters.is_empty();
+        if was_rolled_back {
+            contents
+                .later
+                .add_gap("the disk was rolled back, so the audit archive cannot show which calls it lacks");
+        }
+
         if let Some(index) = replayed_to {
             // A region that still runs may have written entries that the replay did not check.
             settled.last_index = settled.last_index.min(index);
@@ -204,7 +212,7 @@ async fn compare(
             if examined.is_some_and(|examined| examined < own.last_index) {
                 Loss::of_own(store, own, contents).await;
             }
-        } else if own.last_index > last.index || was_deposed {
+        } else if own.last_index > last.index || was_deposed || was_rolled_back {
             comparison.newer_until = Some(own.ends_at);
             let loss = Loss::of_own(store, own, contents).await;
             if !loss.has_no_material() {

@@ -65,6 +65,8 @@ pub(super) struct Memory {
     pub(super) proof: Option<(Backup, Instant)>,
     /// When the store last had the region's marker.
     pub(super) owned_at: Option<Instant>,
+    /// When the whole region was down before this node started, if the node knows that.
+    pub(super) region_downtime: Option<super::outdated::Downtime>,
     /// When a comparison last found key material that only another history has.
     pub(super) found_loss_at: Option<Instant>,
 }

@@ -4,6 +4,7 @@
 //! restored incarnation that owns the store suggests that these are its old nodes, but it may be a practice restore.
 //! The difference is that the real region runs during a practice restore, so each node records when it last ran.
 
+use super::findings::lock;
 use super::ownership::TAKE_BACK_WITHIN;
 use super::schedule::POLL_INTERVAL;
 use super::store::StoredFile;
@@ -13,7 +14,7 @@ use futures_util::future::BoxFuture;
 use kms_domain::feature_level::DECIDED_REVOCATIONS_LEVEL;
 use kms_domain::model::command::RecordRestoredCopy;
 use kms_domain::model::rows::Region;
-use kms_domain::vocabulary::Timestamp;
+use kms_domain::vocabulary::{Incarnation, Timestamp};
 use kms_domain::{Command, Guard};
 use kms_platform::clock::milliseconds;
 use kms_platform::errors::OperationError;
@@ -41,7 +42,7 @@ const LAST_RUN_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time for which the node was down before this start, by its own clock.
 #[derive(Clone, Copy)]
-struct Downtime {
+pub(super) struct Downtime {
     /// Zero if it is not known.
     from: Timestamp,
     until: Timestamp,
@@ -75,12 +76,14 @@ impl Backups {
             tokio::join!(
                 Box::pin(self.check_until_answered(downtime)),
                 Box::pin(self.end_wait_for_first_check()),
-                self.record_runs(path),
             );
+
+            // An old node must not look as if it had kept running, merely because an earlier start could not check.
+            self.record_runs(path).await;
         })
     }
 
-    /// Lets calls in if the store does not respond, or is too slow. The check goes on without them waiting.
+    /// Lets calls in if the store does not respond, or is too slow. The check then continues in the background.
     async fn end_wait_for_first_check(&self) {
         if let Ok(Ok(_)) = timeout(RESPONSE_TIMEOUT, self.store.marker()).await {
             self.await_quorum().await;
@@ -93,6 +96,7 @@ impl Backups {
         self.await_quorum().await;
         // A node that finds another leader cannot tell from its own downtime whether the region was down.
         let is_first_leader = self.creator.raft.is_leader();
+        lock(&self.memory).region_downtime = is_first_leader.then_some(downtime);
 
         while let Err(error) = self.check_state(downtime, is_first_leader).await {
             tracing::debug!(%error, "cannot compare the region's state with its backup store yet");
@@ -124,11 +128,7 @@ impl Backups {
             let restored_at = self.store.restored_from(marker.owner, region.incarnation).await?;
             let is_replaced = restored_at.is_some_and(|time| downtime.was_replaced_at(time));
             if is_replaced && may_judge_copy {
-                tracing::error!(copy = %marker.owner, "this region was restored on other nodes; fencing it");
-                let incarnation = marker.owner;
-                return self
-                    .fence(Command::RecordRestoredCopy(RecordRestoredCopy { incarnation }))
-                    .await;
+                return self.fence_as_replaced_by(marker.owner).await;
             }
             if is_replaced {
                 self.await_fence().await;
@@ -148,8 +148,38 @@ impl Backups {
         }
     }
 
-    /// Fences the region for good, if this node leads and `file`, which its log lacks, has the region's signature.
-    /// Whoever can write to the store could otherwise stop the region.
+    /// Fences the region if it was down when `copy` was restored from it, and returns whether it was. Its nodes may have
+    /// started before the copy took over the store, which the check at their start then could not see.
+    pub(super) async fn fence_if_replaced(
+        &self,
+        region: &Region,
+        copy: Incarnation,
+    ) -> Result<bool, StoreError> {
+        let downtime = lock(&self.memory).region_downtime;
+        let Some(downtime) = downtime.filter(|_| region.feature_level >= DECIDED_REVOCATIONS_LEVEL) else {
+            return Ok(false);
+        };
+
+        let restored_at = self.store.restored_from(copy, region.incarnation).await?;
+        let is_replaced = restored_at.is_some_and(|time| downtime.was_replaced_at(time));
+        if is_replaced {
+            self.fence_as_replaced_by(copy).await?;
+        }
+        Ok(is_replaced)
+    }
+
+    async fn fence_as_replaced_by(&self, incarnation: Incarnation) -> Result<(), StoreError> {
+        tracing::error!(copy = %incarnation, "this region was restored on other nodes; fencing it");
+        self.fence(Command::RecordRestoredCopy(RecordRestoredCopy { incarnation }))
+            .await?;
+
+        // An operator who lifts this fence has said that the restore was for practice.
+        lock(&self.memory).region_downtime = None;
+        Ok(())
+    }
+
+    /// Fences the region permanently, if this node leads and `file`, which its log lacks, has the region's signature.
+    /// Anyone who can write to the store could otherwise stop the region.
     pub(super) async fn fence_after_rollback(&self, region: &Region, file: &StoredFile) {
         if !self.creator.is_writer() {
             return;

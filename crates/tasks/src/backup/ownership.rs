@@ -127,7 +127,8 @@ impl Backups {
         let was_running = lock(&self.memory)
             .owned_at
             .is_some_and(|at| at.elapsed() < TAKE_BACK_WITHIN);
-        if foreign.is_firm || !was_running || catalog.of(region.incarnation).next().is_none() {
+        let may_take = !foreign.is_firm && was_running && catalog.of(region.incarnation).next().is_some();
+        if !may_take || self.fence_if_replaced(region, foreign.owner).await? {
             if self
                 .store
                 .restored_from(foreign.owner, region.incarnation)

@@ -87,7 +87,40 @@ async fn site_on_an_old_disk_fences_itself_and_admits_only_operators() -> anyhow
 
     assert_fails(cluster.kmsctl(&["region", "unfence", "--yes"]), &["old copies"]);
     assert_fails(cluster.kmsctl(&["backup", "create", "--to-store"]), &["fenced"]);
-    scene.restores().await
+
+    // The old disk's log is longer than the store's by now, and still lacks the second key.
+    for _ in 0..20 {
+        cluster.kmsctl(&["keys", "disable", &key])?;
+    }
+    scene.cluster.stop_all()?;
+    copy_folder(&data, &old)?;
+    lose_all_disks(&mut scene.cluster, &scene.sections)?;
+    let survivor = ["--from-survivor", &old.display().to_string()];
+    assert_fails(offline(&scene.cluster, "restore", &survivor), &["would be lost"]);
+
+    offline(&scene.cluster, "restore", &["--from-newest"])?;
+    scene.check_restored().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_node_that_starts_before_the_restored_one_fences_itself() -> anyhow::Result<()> {
+    let mut old = Scene::plan("started-early", 1).await?.start().await?;
+    let caller = signer(old.cluster.create_administrator(ACCOUNT).await?);
+    let key = old.use_new_key().await?;
+    old.cluster.stop_all()?;
+    let mut restored = restore_copy(&mut old).await?;
+
+    // Nothing in the store shows the restore yet.
+    assert_eq!(first_answer(&old.cluster, &caller, &key).await?, "");
+    start_restored(&restored.cluster).await?;
+    old.expect("fenced", "restored on other nodes", "failing", "region unfence")
+        .await?;
+    assert_eq!(error_of_encrypt(&old.cluster, &caller, &key).await?, FENCED);
+
+    restored.use_new_key().await?;
+    restored.cluster.passed();
+    old.cluster.passed();
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
