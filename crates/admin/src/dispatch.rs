@@ -4,16 +4,16 @@
 
 use crate::access::{AuditedRequest, Refusal, Rule, error_status};
 use crate::call::AdminCall;
-use crate::{AdminParts, log_outcome, revocation_lists};
+use crate::{AdminParts, log_outcome};
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response};
 use kms_platform::errors::OperationError;
 use kms_platform::identity::{Operator, Peer};
 use kms_proto::admin_access::PROGRESS_HEADER;
-use kms_service::Service;
 use kms_service::audit::AuditPayload;
 use kms_service::call::request_id;
 use kms_service::secret_fields::SecretFields;
+use kms_service::{Service, await_revocation_lists};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl Dispatch {
         let ready = if !works_below_floor && let Some(reason) = parts.raft.why_below_floor() {
             Err(OperationError::Unavailable(reason))
         } else if awaits_revocations {
-            revocation_lists::await_first_fetch(&parts.tls).await
+            await_revocation_lists(&parts.tls).await
         } else {
             Ok(())
         };

@@ -60,30 +60,6 @@ pub async fn install_revocation_lists(
         .map_err(|_| KmsError::Internal("the installation was interrupted".to_owned()))?
 }
 
-/// Waits until a starting node has fetched the lists that it missed. Fails if the admin listener's
-/// revocations change meanwhile, because the caller's certificate was checked against the earlier ones.
-pub(crate) async fn await_first_fetch(listeners: &ListenerTls) -> Result<(), OperationError> {
-    if listeners.first_fetch.initialized() {
-        return Ok(());
-    }
-    let count = || -> usize {
-        listeners
-            .admin
-            .revoked()
-            .iter()
-            .map(|revoked| revoked.count)
-            .sum()
-    };
-    let before = count();
-    listeners.first_fetch.wait().await;
-    if count() == before {
-        return Ok(());
-    }
-    Err(OperationError::Unavailable(
-        "the node received certificate revocations while starting: repeat the call".to_owned(),
-    ))
-}
-
 /// Summarizes the revocations that the listeners enforce.
 pub fn revoked_certificates(listeners: &ListenerTls) -> Vec<v1::RevokedCertificates> {
     let mut all = Vec::new();

@@ -46,6 +46,7 @@ mod work_pool;
 pub use action::{CallAction, ReadOnly, UNKNOWN_OPERATION};
 pub use call::{Call, RequestId, TimedView};
 pub use kms_keyring::material_name;
+pub use ready::await_revocation_lists;
 
 use self::authorization::{AuthorizedKey, Authorizer};
 use self::change::{AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key};
@@ -76,7 +77,7 @@ use kms_platform::clock::Clock;
 use kms_platform::config::{Config, StandIn};
 use kms_platform::errors::OperationError;
 use kms_platform::rate_clock::RateClock;
-use kms_platform::tls::ReloadingTls;
+use kms_platform::tls::ListenerTls;
 use kms_proto::kms::v1;
 use kms_raft::Node;
 use late_keys::LateKeys;
@@ -100,6 +101,7 @@ pub struct Service {
     /// The driver that replicates to other regions.
     pub replication: kms_replication::Handle,
     store_checked: Option<tokio::sync::watch::Receiver<bool>>,
+    tls: ListenerTls,
     /// The root key, and the region's keys that it protects.
     pub keyring: Arc<Keyring>,
     /// The connections to HSMs and external key store proxies.
@@ -166,8 +168,8 @@ pub struct ServiceParts<'a> {
     pub clock: &'a Clock,
     /// This node's audit trail.
     pub audit: &'a Arc<Audit>,
-    /// The certificates for calls to the region's other nodes.
-    pub raft_tls: &'a Arc<ReloadingTls>,
+    /// The certificates of the node's listeners.
+    pub tls: &'a ListenerTls,
     /// Becomes true when calls need not wait for the node's first check of the backup store. `None` without a store.
     pub store_checked: Option<tokio::sync::watch::Receiver<bool>>,
 }
@@ -182,6 +184,7 @@ impl Service {
         Self {
             node: node.clone(),
             replication: parts.replication.clone(),
+            tls: parts.tls.clone(),
             store_checked: parts.store_checked.clone(),
             keyring: Arc::clone(keyring),
             key_stores: Arc::clone(parts.key_stores),

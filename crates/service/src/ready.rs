@@ -3,6 +3,7 @@
 
 use crate::Service;
 use kms_platform::errors::OperationError;
+use kms_platform::tls::ListenerTls;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -20,6 +21,9 @@ impl Service {
         if let Some(reason) = self.node.outage() {
             return Err(OperationError::outage(&reason));
         }
+        if !self.tls.first_fetch.initialized() {
+            Box::pin(await_revocation_lists(&self.tls)).await?;
+        }
         if let Some(checked) = self.store_checked.as_ref().filter(|checked| !*checked.borrow()) {
             Box::pin(self.await_store_check(checked.clone(), deadline)).await?;
         }
@@ -34,9 +38,7 @@ impl Service {
             OperationError::Unavailable(text.to_owned())
         })
     }
-}
 
-impl Service {
     /// Waits until the node has asked its backup store whether the region's state is outdated.
     async fn await_store_check(
         &self,
@@ -52,4 +54,17 @@ impl Service {
             OperationError::Unavailable(text.to_owned())
         })
     }
+}
+
+/// Waits until a starting node knows which certificates were revoked while it was down.
+///
+/// # Errors
+/// If the caller's certificate may be among them.
+pub async fn await_revocation_lists(tls: &ListenerTls) -> Result<(), OperationError> {
+    if tls.await_first_fetch().await {
+        return Ok(());
+    }
+    Err(OperationError::Unavailable(
+        "the node received certificate revocations while starting: repeat the call".to_owned(),
+    ))
 }

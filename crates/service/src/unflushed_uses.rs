@@ -44,7 +44,11 @@ impl UnflushedUses {
         Self {
             node: parts.raft.clone(),
             own: Arc::clone(parts.usage),
-            dialler: NodeDialler::new(Arc::clone(parts.raft_tls), &config.cluster, config.region.clone()),
+            dialler: NodeDialler::new(
+                Arc::clone(&parts.tls.raft),
+                &config.cluster,
+                config.region.clone(),
+            ),
             channels: Cache::builder()
                 .max_capacity(CHANNELS_MAX)
                 .time_to_idle(CHANNEL_IDLE_TIME)

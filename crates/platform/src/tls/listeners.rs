@@ -58,6 +58,24 @@ impl ListenerTls {
         kept
     }
 
+    /// Waits until a starting node has fetched the revocation lists that it missed. Returns `false` if revocations have
+    /// arrived meanwhile, because a caller's certificate was checked against the earlier ones.
+    pub async fn await_first_fetch(&self) -> bool {
+        if self.first_fetch.initialized() {
+            return true;
+        }
+
+        let count = || -> usize {
+            self.all()
+                .flat_map(|tls| tls.revoked())
+                .map(|revoked| revoked.count)
+                .sum()
+        };
+        let before = count();
+        self.first_fetch.wait().await;
+        count() == before
+    }
+
     /// Records, for the node's status, which lists could not be stored in the region's state.
     pub fn set_unshared_lists(&self, lists: &[SignedList]) {
         for tls in self.all() {

@@ -124,7 +124,7 @@ fn service(running: &Running) -> Arc<Service> {
         pending_uses: &running.pending_uses,
         clock: &running.clock,
         audit: &running.audit,
-        raft_tls: &running.tls.raft,
+        tls: &running.tls,
         store_checked: running
             .backups
             .as_ref()
