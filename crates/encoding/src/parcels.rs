@@ -13,7 +13,7 @@ use super::wire::{Field, Wire, message_in_message, messages, numbers, scalar_in_
 messages! {
     Partnership => PartnershipRow {
         partner, incarnation, own_incarnation, has_all_keys, newest, newest_index, delivered, left, left_under,
-        received, has_received_all,
+        received, has_received_all, delivered_request,
     };
     QueuedChange => QueuedChangeRow { partner, kind, record, number, lifted, requested };
     HeldParcel => HeldParcelRow { to, from, through, after, to_incarnation, from_incarnation, resolution, bytes };

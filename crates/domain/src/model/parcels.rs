@@ -1,4 +1,4 @@
-//! The changes that a stand-in partner must get even if this region is lost before the partner can hear of them.
+//! The changes that a stand-in partner must get even if this region is lost before it can deliver them.
 //!
 //! A region numbers such changes in a queue for each partner. A **parcel** has the current form of everything in a
 //! range of those numbers. The leader delivers it to the partner or, if the partner does not respond, leaves it with
@@ -61,6 +61,8 @@ pub struct Partnership {
     pub newest_index: u64,
     /// The partner has all changes up to this number.
     pub delivered: u64,
+    /// The highest [`QueuedChange::requested`] of a key among those changes.
+    pub delivered_request: u64,
     /// A majority of the council holds the further changes up to this number.
     pub left: u64,
     /// The resolution that defined that council. A later one may have replaced the holders.

@@ -1,4 +1,4 @@
-//! What a stand-in partner last reported of its own copies of multi-Region keys.
+//! The settings that a stand-in partner last reported for its own copies of multi-Region keys.
 //!
 //! The state, policy, tags, aliases and grants of such a key are regional. A stand-in keeps a record of them, so that
 //! it refuses what the addressed region would refuse. The record never affects the stand-in's own callers.

@@ -221,7 +221,7 @@ fn gains_pending_disable(before: &Key, after: &Key) -> bool {
     both.is_some_and(|(before, after)| after.is_disable_pending && after.disables != before.disables)
 }
 
-/// Drops the parcels that nobody will fetch, because their recipient was restored or a region is unpaired.
+/// Drops the parcels that will never be fetched, because their recipient was restored or a region is unpaired.
 fn drop_parcels_of_former_peers(state: &State, changes: &mut Changes) {
     if state.held_parcels.is_empty() {
         return;

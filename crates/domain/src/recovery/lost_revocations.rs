@@ -81,7 +81,7 @@ impl State {
             return;
         }
 
-        // What was only listed, as all items of an earlier feature level were, gets a decision if it names a revocation.
+        // An item that was only listed, as all items of an earlier feature level were, gets a decision if it names a revocation.
         let earlier = std::mem::take(&mut self.lost_revocations);
         let earlier = earlier.values().map(|row| {
             let is_advice = row.decision.is_none() && matches!(row.revocation, Revocation::Manual(_));

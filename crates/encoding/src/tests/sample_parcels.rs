@@ -11,7 +11,7 @@ use super::sample::{Sample, Source, sampled};
 sampled! {
     Partnership {
         partner, incarnation, own_incarnation, has_all_keys, newest, newest_index, delivered, left,
-        left_under, received, has_received_all
+        left_under, received, has_received_all, delivered_request
     }
     QueuedChange { partner, kind, record, number, lifted, requested }
     HeldParcel { to, from, through, after, to_incarnation, from_incarnation, resolution, bytes }

@@ -66,14 +66,35 @@ impl Handle {
         let shared = &self.shared;
         quorum_state(shared).await;
 
-        // A node that restarts in a running site has missed nothing that the site knows.
         let deadline = Instant::now() + MAJORITY_WAIT_MAX;
-        while !ask_peers(shared, |_| true, CATCH_UP_MAX).await && !shared.region.has_started_member().await {
-            if Instant::now() >= deadline {
-                tracing::warn!("serving although no majority of the regions could be asked for revocations");
-                break;
+        let ask_majority = async {
+            while !ask_peers(shared, |_| true, CATCH_UP_MAX).await
+                && !shared.region.has_started_member().await
+            {
+                if Instant::now() >= deadline {
+                    tracing::warn!(
+                        "serving although no majority of the regions could be asked for revocations"
+                    );
+                    break;
+                }
+                sleep(RETRY_INTERVAL).await;
             }
-            sleep(RETRY_INTERVAL).await;
+        };
+
+        // A node that restarts in a running site has missed nothing that the site knows, so it awaits no long queue.
+        let find_running_site = async {
+            sleep(CATCH_UP_MAX + RETRY_INTERVAL).await;
+            while !shared.region.has_started_member().await {
+                sleep(RETRY_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = Box::pin(ask_majority) => {}
+            () = find_running_site => {
+                for partner in shared.partners.names() {
+                    shared.partners.update(partner, |row| row.is_unchecked = true);
+                }
+            }
         }
 
         shared.region.record_start();
@@ -240,7 +261,7 @@ async fn ask_peer(shared: &Arc<Shared>, peer: &Arc<PeerRegion>, wait_max: Durati
 /// Follows the changes that a peer had queued or was holding for this region when it first responded.
 struct Backlog {
     newest: Option<u64>,
-    /// What remained in the last response.
+    /// The number of held parcels and the oldest queued change, in the last response.
     remaining: (u64, Option<u64>),
     changed_at: Instant,
 }
@@ -249,9 +270,14 @@ impl Backlog {
     /// Returns whether any of them remain.
     fn update(&mut self, state: &State, peer: &PeerRegion, response: &pb::GreetResponse) -> bool {
         let newest = *self.newest.get_or_insert(response.newest_queued);
+
+        // The changes may have come through another member, and a former partner's are refused.
+        let lacks_changes = state
+            .partnership(&peer.name)
+            .is_some_and(|row| row.received < newest);
         let oldest = response
             .oldest_queued
-            .filter(|oldest| *oldest <= newest && !state.is_lost(&peer.name));
+            .filter(|oldest| *oldest <= newest && lacks_changes && !state.is_lost(&peer.name));
 
         let remaining = (response.held_parcels, oldest);
         if std::mem::replace(&mut self.remaining, remaining) != remaining {

@@ -13,7 +13,7 @@ use crate::vocabulary::{IamKind, Timestamp};
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// The most removed blocks of one identity that a partner is told of. It keeps any older one.
+/// The most removed blocks of one identity that a parcel lists. The partner keeps any older one.
 const LIFTED_BLOCKS_MAX: usize = 16;
 
 /// Blocks an identity that exists in this region. Blocking it again replaces the entry.

@@ -145,7 +145,7 @@ fn store_blocks(state: &State, parcel: &AcceptParcel, changes: &mut Changes) {
         }
     }
 
-    // What does not fit is left to the comparison of the whole lists, which status reports.
+    // Blocks that do not fit are left to the comparison of the whole lists, which status reports.
     let room = BLOCKS_MAX.saturating_sub(state.blocks().len());
     let room = room.min(PEER_BLOCKS_MAX.saturating_sub(state.peer_blocks(from).count()));
     let fits =

@@ -121,9 +121,14 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
     let queued = state
         .queued_changes
         .get(&(from.clone(), ChangeKind::Regional, record));
-    let change = match queued {
-        Some(queued) if queued.requested > change.known => change.without_gifts(),
-        _ => change.clone(),
+    let queued = queued.map_or(0, |queued| queued.requested);
+
+    // One that was delivered while their parcel was on its way has left the queue, and may concern any key.
+    let delivered = state.partnership(from).map_or(0, |row| row.delivered_request);
+    let change = if queued.max(delivered) > change.known {
+        change.without_gifts()
+    } else {
+        change.clone()
     };
 
     let mut key = own.clone();

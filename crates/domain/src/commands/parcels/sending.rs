@@ -11,6 +11,9 @@ use crate::vocabulary::{Incarnation, RegionName};
 use crate::{Changes, KmsError, Reply, State};
 use std::sync::Arc;
 
+/// Far more changes than a region can queue in a millisecond.
+const CHANGES_PER_MILLISECOND_MAX: u64 = 10_000;
+
 /// Starts, restarts or ends the queueing for each site.
 pub(crate) fn set_partners(state: &State, command: &SetPartners) -> Outcome {
     let mut changes = Changes::none();
@@ -26,7 +29,7 @@ pub(crate) fn set_partners(state: &State, command: &SetPartners) -> Outcome {
     Ok((Reply::Done, changes))
 }
 
-/// Returns the row for the present incarnations of both regions. After a restore, the queue stays, but nobody is known
+/// Returns the row for the present incarnations of both regions. After a restore, the queue stays, but no member is known
 /// to have any of it.
 pub(super) fn current_partnership(state: &State, partner: &RegionName) -> Result<Partnership, KmsError> {
     if let Some(row) = state.partnership(partner) {
@@ -35,14 +38,22 @@ pub(super) fn current_partnership(state: &State, partner: &RegionName) -> Result
 
     let site = state.site(partner);
     let site = site.ok_or_else(|| KmsError::RegionNotPaired(partner.clone()))?;
+
+    // The partner may remember the numbers of an earlier partnership, and would skip the changes that reused them.
+    let unused = state.log_time().0.saturating_mul(CHANGES_PER_MILLISECOND_MAX);
     Ok(Partnership {
         partner: partner.clone(),
         incarnation: site.incarnation,
         own_incarnation: current_region(state)?.incarnation,
         has_all_keys: false,
-        newest: state.partnerships.get(partner).map_or(0, |row| row.newest),
+        newest: state
+            .partnerships
+            .get(partner)
+            .map_or(0, |row| row.newest)
+            .max(unused),
         newest_index: 0,
         delivered: 0,
+        delivered_request: 0,
         left: 0,
         left_under: 0,
         received: 0,
@@ -85,6 +96,9 @@ pub(crate) fn record_parcels(state: &State, command: &RecordParcels) -> Outcome 
     let delivered = state.queued_changes(partner, 0);
     for change in delivered.take_while(|change| change.number <= through) {
         changes.remove(RowKey::QueuedChange(partner.clone(), change.kind, change.record));
+        if matches!(change.record, RecordId::Key(_)) {
+            row.delivered_request = row.delivered_request.max(change.requested);
+        }
 
         // The partner has now made the change to its own copy, and reports the result.
         if let (ChangeKind::ForLostRegion, RecordId::Key(key)) = (change.kind, change.record)

@@ -32,7 +32,7 @@ pub(crate) fn as_former_home(state: &State, id: IdentityId) -> Option<State> {
     let loss = losses.iter().rfind(|number| **number <= generation)?;
     let revision = first_counter(loss.saturating_sub(1)).saturating_add(1);
 
-    // A refused report would keep the region fenced for good, so these are the new home's own checks.
+    // A refused report would keep the region fenced permanently, so these are the new home's own checks.
     let came_from_here =
         |row: &dyn HasHome| row.home() == home && state.was_successor(home, row.revision(), own, revision);
     let account = held

@@ -126,6 +126,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         newest: 9,
         newest_index: 4_212,
         delivered: 4,
+        delivered_request: 3,
         left: 8,
         left_under: 2,
         received: 3,

@@ -61,26 +61,33 @@ pub(crate) async fn collect_before_adopting(shared: &Arc<Shared>, resolution: &R
         return;
     }
 
-    let holders = holders(shared, &state, partner).filter(|peer| !lost.contains(&peer.name));
-    if timeout(COLLECTION_MAX, collect_from_all(shared, holders))
-        .await
-        .is_err()
-    {
+    let holders = || holders(shared, &state, partner).filter(|peer| !lost.contains(&peer.name));
+    let collection = async {
+        while !collect_from_all(shared, holders()).await {
+            sleep(shared.limits.poll_interval).await;
+        }
+    };
+
+    if timeout(COLLECTION_MAX, collection).await.is_err() {
         tracing::warn!("failing over before all changes that the lost site has left have been applied");
+        shared.partners.update(partner, |row| row.is_unchecked = true);
     }
 }
 
-async fn collect_from_all(shared: &Arc<Shared>, holders: impl Iterator<Item = &Arc<PeerRegion>>) {
+/// Returns whether every holder has handed over all its parcels.
+async fn collect_from_all(shared: &Arc<Shared>, holders: impl Iterator<Item = &Arc<PeerRegion>>) -> bool {
     let mut collections = JoinSet::new();
     for holder in holders.cloned() {
         let shared = Arc::clone(shared);
         collections.spawn(async move {
-            if let Err(error) = collect(&shared, &holder).await {
+            let collected = collect(&shared, &holder).await;
+            if let Err(error) = &collected {
                 tracing::warn!(peer = %holder.name, %error, "failed to fetch the changes that partners have left there");
             }
+            collected.is_ok()
         });
     }
-    collections.join_all().await;
+    !collections.join_all().await.contains(&false)
 }
 
 /// Fetches and applies pages of parcels. Each request has the holder drop those of the previous page.

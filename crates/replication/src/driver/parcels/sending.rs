@@ -228,8 +228,8 @@ async fn leave_from(
         let parcel = Arc::new(parcel);
 
         let mut calls = JoinSet::new();
-        for holder in holders.iter().cloned() {
-            let (shared, parcel) = (Arc::clone(shared), Arc::clone(&parcel));
+        for holder in &holders {
+            let (shared, holder, parcel) = (Arc::clone(shared), Arc::clone(holder), Arc::clone(&parcel));
             calls.spawn(async move { send(&shared, &holder, &parcel).await });
         }
 
