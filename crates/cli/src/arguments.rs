@@ -91,7 +91,7 @@ pub(crate) enum Command {
     /// Show, replace, check and simulate key policies
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// Manage this region's deny list
+    /// Manage the regions' deny lists
     #[command(subcommand)]
     Blocks(BlocksCommand),
     /// Manage grants, which allow the use of a key without changing its policy

@@ -146,7 +146,14 @@ impl Node {
         let backlog = log_backlog(views.clone(), disk.log().clone());
         tokio::spawn(cancel.clone().run_until_cancelled_owned(backlog));
 
-        let raft = openraft::Raft::new(identity.node_id, config, network, log, machine).await;
+        let raft = Box::pin(openraft::Raft::new(
+            identity.node_id,
+            config,
+            network,
+            log,
+            machine,
+        ))
+        .await;
         let raft = raft.map_err(|error| match error {
             RaftError::APIError(error) => StartError::Settings(error.to_string()),
             RaftError::Fatal(error) => StartError::State(describe::fatal(&error)),

@@ -1,4 +1,4 @@
-//! Tells a node that restarts in a running region from one whose whole region was down.
+//! Distinguishes a node that restarts in a running region from one whose whole region was down.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

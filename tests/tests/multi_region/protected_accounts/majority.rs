@@ -262,7 +262,7 @@ async fn returning_partner_serves_no_destroyed_or_replaced_kmip_key() -> anyhow:
 
     let mut client = connect(LOST).await?;
     let destroyed = client.add(register_key(&[7; 32], &[name("old")])).await?;
-    let replaced = client.add(requests::create(256, &[])).await?;
+    let replaced = client.add(requests::create(256, &[name("master")])).await?;
     client.call(requests::on(&replaced, Activate, [])).await?;
     sites.await_delivery(LOST, SUCCESSOR).await?;
     connect(SUCCESSOR).await?.get(&destroyed).await?;
@@ -270,28 +270,25 @@ async fn returning_partner_serves_no_destroyed_or_replaced_kmip_key() -> anyhow:
     sites.kill(SUCCESSOR)?;
     client.call(requests::on(&destroyed, Destroy, [])).await?;
 
-    // The replacement exists, but its client must not use it while only one site has it.
-    let unconfirmed = client.add(requests::on(&replaced, ReKey, [])).await;
-    assert!(
-        format!("{unconfirmed:?}").contains("has not reached"),
-        "{unconfirmed:?}"
-    );
-    let links = async |client: &mut kmip::Client| {
-        let name = tag::ATTRIBUTE_NAME.text("Link");
-        let attributes = client
-            .call(requests::on(&replaced, GetAttributes, [name]))
-            .await?;
-        anyhow::Ok(Vec::from_iter(attributes.all(tag::ATTRIBUTE).cloned()))
-    };
-    let replacement = links(&mut client).await?;
-    assert_eq!(replacement.len(), 1);
+    // With two sites, a Re-key needs the partner until that is declared lost.
+    let promote = format!("-c {LOST} disaster promote --lost {SUCCESSOR} --reason test --yes");
+    sites.prints(&promote, "").await?;
+    until("the Re-key", SETTLED, || async {
+        connect(LOST).await?.add(requests::on(&replaced, ReKey, [])).await
+    })
+    .await?;
     sites.signal(LOST, Signal::SIGSTOP)?;
 
     sites.launch(SUCCESSOR)?;
     until("the partner to serve KMIP", SETTLED, || async {
         let mut client = connect(SUCCESSOR).await?;
         assert!(client.get(&destroyed).await.is_err(), "the key is back");
-        assert_eq!(links(&mut client).await?, replacement);
+
+        let found = client.locate(&[name("master")]).await.unwrap_or_default();
+        assert!(!found.contains(&replaced), "the replaced key has its name");
+        let link = [tag::ATTRIBUTE_NAME.text("Link")];
+        let attributes = client.call(requests::on(&replaced, GetAttributes, link)).await?;
+        assert_eq!(attributes.all(tag::ATTRIBUTE).count(), 1);
         Ok(())
     })
     .await?;

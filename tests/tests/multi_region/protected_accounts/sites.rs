@@ -176,7 +176,7 @@ impl Sites {
         Ok(())
     }
 
-    /// Kills the partner and the witness, so that no other region hears of the owner's next changes.
+    /// Kills the partner and the witness, so that no other region receives the owner's next changes.
     pub(super) fn leave_owner_alone(&self) -> anyhow::Result<()> {
         self.kill(SUCCESSOR)?;
         self.kill(WITNESS)

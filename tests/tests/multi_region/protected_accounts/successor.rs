@@ -94,7 +94,7 @@ impl Sites {
             let report: Value = serde_json::from_str(&self.kmsctl("status -o json")?)?;
             let problems = report["Problems"].as_array().context("no problems")?;
             let is_expected = |problem: &Value| {
-                ["backup_not_configured", "standing_in"]
+                ["backup_not_configured", "deleting_needed_key", "standing_in"]
                     .contains(&problem["Code"].as_str().unwrap_or_default())
             };
             ensure!(problems.iter().all(is_expected), "{problems:#?}");

@@ -48,6 +48,7 @@ impl Account {
             identity: &identity,
             resource: &request.resources[0],
             region: &request.context.region,
+            aliases: None,
             caller: (caller.principal().arn(), id),
             service_names: &[],
             cache: FactCache::default(),

@@ -200,7 +200,7 @@ impl Search<'_> {
         let known_until = observed.deleted_at.unwrap_or(observed.log_time);
         Ok(Some(DeletedKey {
             command,
-            aliases: aliases,
+            aliases,
             grants: stored.grants_on(self.key).cloned().collect(),
             backup: backup.file.location.to_string(),
             known_until,

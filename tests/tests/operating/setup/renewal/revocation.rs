@@ -120,7 +120,8 @@ async fn returning_site_learns_of_a_revocation_from_the_witness() -> anyhow::Res
     site.run(APPLY).await?;
 
     site.stop("eu-west-1/node-1").await?;
-    site.run(&format!("{REVOKE} bob --yes")).await?;
+    site.run(&format!("{REVOKE} bob --yes --keep-access-keys"))
+        .await?;
     site.node(FIRST_NODE).signal(Signal::SIGSTOP)?;
     site.start_nodes()?;
     site.rejects_bob(1, 1, false).await?;
