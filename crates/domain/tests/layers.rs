@@ -34,6 +34,7 @@ const ENTRY_POINT: &str = "recovery::entry::on_record_followed";
 const RECOVERY_USERS: &[&str] = &[
     "messages",
     "commands/messages",
+    "commands/parcels",
     "commands/recovery",
     "commands/council",
     "commands/regions/pair_region",

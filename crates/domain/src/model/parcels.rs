@@ -39,8 +39,8 @@ pub struct QueuedChange {
     pub number: u64,
     /// The blocks of the identity that an operator has removed everywhere, named by the times at which they were added.
     pub lifted: Vec<Timestamp>,
-    /// The number of the newest of these changes that a caller of this region has requested, or zero. Only such a
-    /// change can be a revocation.
+    /// The number of the newest of these changes that a caller of this region has requested, and that may be a
+    /// revocation. Zero if there is none.
     pub requested: u64,
 }
 

@@ -27,6 +27,10 @@ pub(crate) fn queue_for_partners(state: &State, log_index: u64, proposal: &Propo
         && !matches!(command, Command::UpdatePrimaryRegion(_));
     let mut regional = regional_changes(state, changes, is_urgent);
 
+    let may_revoke = is_urgent
+        && command.access() != CommandAccess::Keeps
+        && !matches!(command, Command::ChangePeerKey(_));
+
     // Disabling a disabled key changes no row, but must override a successor's EnableKey.
     if let Command::DisableKey(name) = command
         && state.key(name).is_some_and(|key| key.has_regional_settings())
@@ -38,7 +42,7 @@ pub(crate) fn queue_for_partners(state: &State, log_index: u64, proposal: &Propo
         let partner = &held.partner;
         for record in &regional {
             queue_with(state, changes, (partner, ChangeKind::Regional, *record), |row| {
-                if is_urgent && !matches!(command, Command::ChangePeerKey(_)) {
+                if may_revoke {
                     row.requested = row.number;
                 }
             });

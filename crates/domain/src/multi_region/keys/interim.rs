@@ -12,6 +12,13 @@ use crate::{Changes, State};
 
 /// Returns the copy with the record's settings, deletions of imported material and expiry times. `None` if it has them.
 pub(super) fn interim_copy(state: &State, held: &Key, record: &SharedRecord) -> Option<Key> {
+    // A Destroy that was merged with this copy's own edits would outlast a later recovery, and erase the object.
+    let histories = held.history().zip(record.history.as_ref());
+    let has_own_edits = histories.is_some_and(|(own, shipped)| own.is_ahead_of(shipped));
+    if has_own_edits && record.kmip.as_ref().is_some_and(|object| object.is_destroyed()) {
+        return None;
+    }
+
     let mut key = with_newer_settings(state, held, record)
         .filter(|key| key.settings() != held.settings())
         .unwrap_or_else(|| held.clone());

@@ -252,7 +252,13 @@ impl History {
                 let account = self.world.principal.account();
                 self.dismissed != Some(0) && self.state(0).is_protected(account) != is_on
             }
-            Event::Restore(..) => is_complete && self.subject.outlasts_its_site(),
+            Event::Restore(..) => {
+                // The oracle cannot distinguish a copy that a collected release has erased from a completed deletion.
+                let is_released = self.subject.protected_key().is_some()
+                    && !self.state(0).is_protected(self.world.principal.account());
+                let awaits_release = self.are_partners && is_released && isolated.is_some();
+                is_complete && self.subject.outlasts_its_site() && !awaits_release
+            }
             Event::Readmit => self.restored.is_some(),
             Event::Dismiss(site) => {
                 is_complete && isolated.is_none_or(|other| other == site && self.voters_on_loss(site) > 0)
