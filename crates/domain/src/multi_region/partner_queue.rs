@@ -4,7 +4,7 @@
 
 use crate::limits::QUEUED_ADDITIONS_MAX;
 use crate::model::command::CommandAccess;
-use crate::model::key::{Key, KeyName, Material};
+use crate::model::key::{ImportTerm, Key, KeyName, Material};
 use crate::model::multi_region::RecordId;
 use crate::model::parcels::{ChangeKind, Partnership, QueuedChange};
 use crate::model::rows::{Row, RowKey};
@@ -54,9 +54,11 @@ pub(crate) fn queue_for_partners(state: &State, log_index: u64, proposal: &Propo
         for (record, is_due) in changes.outbox_records(partner) {
             let key = RowKey::QueuedChange(partner.clone(), ChangeKind::Shipped, record);
             let is_queued = state.row(&key).is_some();
-            // Another site's revocation can replace a range of ended grants with a longer one.
-            let is_wanted =
-                matches!(record, RecordId::EndedGrants(..)) || (is_urgent && (has_room || is_queued));
+            // Another site's revocation can replace a range of ended grants with a longer one. A failover replaces
+            // the report of deleted material with the key's record.
+            let is_wanted = matches!(record, RecordId::EndedGrants(..))
+                || has_deleted_material(changes, record)
+                || (is_urgent && (has_room || is_queued));
 
             if is_due && is_wanted && changes_row_of(state, changes, record) {
                 queue(state, changes, partner, ChangeKind::Shipped, record);
@@ -138,6 +140,18 @@ pub(crate) fn end_partnership(state: &State, changes: &mut Changes, partner: &Re
         changes.remove(RowKey::QueuedChange(partner.clone(), row.kind, row.record));
     }
     changes.remove(RowKey::Partnership(partner.clone()));
+}
+
+/// Whether the command writes a protected key whose imported material was deleted.
+fn has_deleted_material(changes: &Changes, record: RecordId) -> bool {
+    let RecordId::Key(name) = record else {
+        return false;
+    };
+    let Some(Some(Row::Key(key))) = changes.pending(&RowKey::Key(name)) else {
+        return false;
+    };
+    let mut terms = key.import_terms().iter();
+    terms.any(|term| term.until == ImportTerm::DELETED && !term.is_superseded)
 }
 
 /// Whether the row behind a record changes. Pairing queues records whose rows stay as they are.

@@ -133,7 +133,7 @@ fn promises_hold_for_multi_region_keys_and_kmip_objects() {
 
 #[test]
 fn partners_refuse_a_revoked_key_before_the_faults_end() {
-    for kind in [Kind::Key, Kind::Grant, Kind::KeyPolicy, Kind::ImportedMaterial] {
+    for kind in [Kind::ImportedMaterial, Kind::Key, Kind::Grant, Kind::KeyPolicy] {
         assert_promises_hold_in(Layout::PartnersAndWitness, kind, shorter_events_max());
     }
 }
