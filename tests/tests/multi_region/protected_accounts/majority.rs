@@ -260,8 +260,14 @@ async fn returning_partner_serves_no_destroyed_or_replaced_kmip_key() -> anyhow:
     let files = kmip::add_client(cluster, "orders", "database")?;
     let connect = async |region| kmip::Client::connect(cluster, &NodeName::new(region, 1), &files).await;
 
+    let destroyed = until("both sites to store an object", SETTLED, || async {
+        connect(LOST)
+            .await?
+            .add(register_key(&[7; 32], &[name("old")]))
+            .await
+    })
+    .await?;
     let mut client = connect(LOST).await?;
-    let destroyed = client.add(register_key(&[7; 32], &[name("old")])).await?;
     let replaced = client.add(requests::create(256, &[name("master")])).await?;
     client.call(requests::on(&replaced, Activate, [])).await?;
     sites.await_delivery(LOST, SUCCESSOR).await?;
