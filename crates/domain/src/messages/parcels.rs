@@ -82,7 +82,14 @@ fn add_disables(state: &State, parcel: &mut AcceptParcel, key: KeyName) {
     if let Some(link) =
         link.filter(|link| (link.is_disable_pending || !link.enabled) && !link.disables.is_empty())
     {
-        let reported = link.disables.clone();
+        // An owner takes over a deletion only if the disable that scheduled it is new there. It therefore gets an
+        // earlier one, which stops the key just the same.
+        let mut reported = link.disables.clone();
+        for disable in &mut reported {
+            if link.scheduled_by.contains(disable) {
+                disable.at.0 = disable.at.0.saturating_sub(1);
+            }
+        }
         parcel.disables.push(DisableLinkedKey { key, reported });
     }
 }
