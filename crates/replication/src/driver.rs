@@ -264,10 +264,12 @@ impl Handle {
         self.shared.board.peer(region)
     }
 
-    /// Returns the outcome of this node's heartbeats to a paired region. `None` until the first has
-    /// completed.
+    /// Returns the outcome of this node's heartbeats to a paired region. `None` until the first to its pinned
+    /// incarnation has completed.
     pub fn heartbeat(&self, region: &RegionName) -> Option<PeerHeartbeat> {
-        self.shared.heartbeats.of(region)
+        let Shared { heartbeats, .. } = &*self.shared;
+        let has_tried = heartbeats.has_tried(self.shared.region.state().peer(region)?);
+        heartbeats.of(region).filter(|_| has_tried)
     }
 
     /// Whether a paired region's last heartbeat response showed that it was rolled back.

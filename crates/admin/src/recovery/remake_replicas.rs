@@ -17,7 +17,7 @@ impl AdminCall {
         request: v1::RemakeReplicasRequest,
     ) -> Result<v1::RemakeReplicasResponse, OperationError> {
         let region = region_name(&request.region)?;
-        let view = self.view().await?;
+        let view = self.view_after_first_heartbeats().await?;
         let state = &view.state;
         if state.peer(&region).is_none() {
             return Err(KmsError::RegionNotPaired(region).into());

@@ -93,6 +93,8 @@ impl HeartbeatResponse {
 /// The heartbeat state for one region.
 #[derive(Debug, Clone)]
 struct Contact {
+    /// The pinned incarnation that the other fields refer to.
+    incarnation: Option<Incarnation>,
     /// The time of the last response, or of the first heartbeat.
     since: Instant,
     last_response_at: Option<Timestamp>,
@@ -129,6 +131,14 @@ impl Heartbeats {
             feature_level: known.feature_level,
             response: known.response,
         })
+    }
+
+    /// Whether a heartbeat to the pinned incarnation has completed.
+    pub(super) fn has_tried(&self, peer: &PeerRegion) -> bool {
+        let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
+        regions
+            .get(&peer.name)
+            .is_some_and(|known| known.incarnation == Some(peer.incarnation))
     }
 
     pub(super) fn is_rolled_back(&self, peer: &PeerRegion) -> bool {
@@ -193,8 +203,6 @@ struct HeartbeatTask {
     /// Searches for an upgraded node while `connections` leads to one without heartbeats.
     alternatives: Connections,
     known: Contact,
-    /// The pinned incarnation that `known` refers to.
-    incarnation: Option<Incarnation>,
     log_position: PeerLogPosition,
     /// The cursor for the next page of the region's disables.
     disables: disables::Cursor,
@@ -203,6 +211,7 @@ struct HeartbeatTask {
 impl HeartbeatTask {
     fn new(shared: Arc<Shared>, region: RegionName) -> Self {
         let known = Contact {
+            incarnation: None,
             since: Instant::now(),
             last_response_at: None,
             problem: None,
@@ -222,7 +231,6 @@ impl HeartbeatTask {
             connections: Connections::default(),
             alternatives: Connections::default(),
             known,
-            incarnation: None,
             disables: disables::Cursor::default(),
         }
     }
@@ -360,10 +368,14 @@ impl HeartbeatTask {
     ) {
         let now = (self.shared.clock)();
         let had_problem = self.known.problem.is_some();
-        let previous_incarnation = self.incarnation.replace(peer.incarnation);
+        let previous_incarnation = self.known.incarnation.replace(peer.incarnation);
         if previous_incarnation != Some(peer.incarnation) {
             self.known.response = None;
             self.known.feature_level = None;
+        }
+        if previous_incarnation.is_some_and(|previous| previous != peer.incarnation) {
+            self.known.since = Instant::now();
+            self.known.last_response_at = None;
         }
 
         match response {
