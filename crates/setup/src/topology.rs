@@ -49,7 +49,7 @@ mode = "production"             # Optional: "development" listens on loopback on
 data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
 valid_days = 365                # Optional: lifetime of certificates [default: 365]
 
-[backup]                        # Optional: without this section there are no scheduled backups
+[backup]                        # Required in a new production installation; `backup = false` above declines
 folder = "/mnt/backups"         # The leader of each region writes here, so every node needs it
 every_h = 24                    # Optional: hours between backups [default: 24]
 keep = 7                        # Optional: backups kept per region [default: 7]
@@ -159,7 +159,11 @@ pub struct Topology {
     #[serde(default = "default_valid_days")]
     pub valid_days: f64,
     /// Scheduled backups, if any.
+    #[serde(default, deserialize_with = "storage::section_or_false")]
     pub backup: Option<Backup>,
+    /// Whether the file has `backup = false`.
+    #[serde(skip)]
+    declines_backups: bool,
     /// The `[object_store]` section of every node, if any.
     pub object_store: Option<toml::Table>,
     /// See [`Topology::audit_section`]. It sets only `archive`.
@@ -370,6 +374,8 @@ impl Topology {
         let invalid = || format!("{} is invalid", path.display());
         let mut topology: Self = toml::from_str(&text).with_context(invalid)?;
         topology.sections = Sections::parse(&text).with_context(invalid)?;
+        topology.declines_backups =
+            topology.backup.is_none() && text.parse::<toml::Table>()?.contains_key("backup");
         topology.validate().with_context(invalid)?;
         Ok(topology)
     }

@@ -245,7 +245,7 @@ async fn setup_and_local_cluster_enable_the_console() -> anyhow::Result<()> {
     std::fs::write(
         &topology,
         "cluster = \"prod\"\naccount = \"111122223333\"\noperators = [\"alice\"]\n\
-         seal.provider = 'file'\naudit.archive = false\n\
+         seal.provider = 'file'\nbackup = false\naudit.archive = false\n\
          regions.us-east-1.1 = \"us.example\"\nregions.eu-west-1.1 = \"eu.example\"\n",
     )?;
     let mut setup = Command::new(binaries()?.kmsctl);

@@ -12,6 +12,9 @@ pub(super) const EVERY_ACCOUNT: &str = "*";
 const CHOOSE_SEAL: &str = "Describe an HSM, another KMS or shares under [seal] (docs/operations/setup.md#root-keys). \
     To keep the root key in a plain file beside each node's configuration, add:\n\n[seal]\nprovider = \"file\"";
 
+const CHOOSE_STORE: &str = "Name a shared folder or a bucket (docs/operations/backups.md), or decline backups with \
+    `backup = false` before the first section:\n\n[backup]\nfolder = \"/mnt/backups\"";
+
 const CHOOSE_ARCHIVE: &str = "Name a shared folder or a bucket (docs/operations/audit.md#the-archive), or decline an \
     archive with `archive = false`:\n\n[audit]\narchive = \"/mnt/audit\"";
 
@@ -36,8 +39,8 @@ impl Topology {
         }
     }
 
-    /// Checks that the topology has chosen a seal and an audit archive for each site. A witness holds no keys and
-    /// serves no callers, so it needs neither.
+    /// Checks that the topology has chosen a seal, a backup store and an audit archive for each site. A witness holds
+    /// no keys and serves no callers, so it needs none of them.
     ///
     /// # Errors
     /// If the installation that `record` describes must make these choices. The error lists all that are missing.
@@ -50,6 +53,13 @@ impl Topology {
         if let Some(site) = self.sites().find(|site| self.chosen_seal(site).is_none()) {
             missing.push(format!(
                 "The topology chooses no seal for the root key of {site}. {CHOOSE_SEAL}"
+            ));
+        }
+        let has_chosen_backups = self.backup.is_some() || self.declines_backups;
+        let without_store = |site: &&String| !has_chosen_backups && !self.overrides_backup_store(site);
+        if let Some(site) = self.sites().find(without_store) {
+            missing.push(format!(
+                "The topology names no backup store, so the keys of {site} would be lost with its disks. {CHOOSE_STORE}"
             ));
         }
         if let Some(site) = self.site_without_archive_choice()? {

@@ -3,12 +3,41 @@
 use super::{Backup, Topology};
 use anyhow::{Context, bail, ensure};
 use kms_object_store::{Location, Settings};
-use serde::Deserialize;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, MapAccess, Unexpected, Visitor};
+use serde::{Deserialize, Deserializer};
+use std::fmt;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Audit {
     archive: Location,
+}
+
+/// Reads a `[backup]` section, or `backup = false`. An untagged enum would hide the errors within the section.
+pub(super) fn section_or_false<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Backup>, D::Error> {
+    struct Choice;
+
+    impl<'de> Visitor<'de> for Choice {
+        type Value = Option<Backup>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a [backup] section, or false")
+        }
+
+        fn visit_bool<E: de::Error>(self, is_wanted: bool) -> Result<Self::Value, E> {
+            if is_wanted {
+                return Err(E::invalid_value(Unexpected::Bool(true), &self));
+            }
+            Ok(None)
+        }
+
+        fn visit_map<M: MapAccess<'de>>(self, section: M) -> Result<Self::Value, M::Error> {
+            Backup::deserialize(MapAccessDeserializer::new(section)).map(Some)
+        }
+    }
+
+    value.deserialize_any(Choice)
 }
 
 impl Topology {

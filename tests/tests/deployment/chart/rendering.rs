@@ -62,7 +62,10 @@ async fn generate(test: &str) -> anyhow::Result<Scratch> {
     let topology = topology
         .replace("[backup]\nfolder = \"/mnt/backups\"\n", "")
         .replace("archive = \"/mnt/backups\"", "archive = false");
-    fs::write(scratch.path().join("topology.toml"), topology)?;
+    fs::write(
+        scratch.path().join("topology.toml"),
+        format!("backup = false\n{topology}"),
+    )?;
     let printed = run(scratch.path(), &binaries()?.kmsctl, SETUP).await?;
     ensure!(printed.contains("helm install kms-us "), "{printed}");
     std::os::unix::fs::symlink(

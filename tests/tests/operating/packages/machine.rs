@@ -30,7 +30,7 @@ const HARDWARE_WITH_TPM: Hardware = Hardware {
 
 /// A production region of one node, which therefore has to lock its memory.
 const TOPOLOGY: &str = "cluster = 'prod'\naccount = '111122223333'\noperators = ['alice']\n\
-                        seal.provider = 'file'\naudit.archive = false\n\
+                        seal.provider = 'file'\nbackup = false\naudit.archive = false\n\
                         [regions.us-east-1]\n1 = 'localhost'\n";
 const KMSCTL: &str = "kmsctl --config prod/operators/alice/kmsctl.toml --timeout 60s";
 

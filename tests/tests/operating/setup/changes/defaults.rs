@@ -24,7 +24,7 @@ async fn refusal(site: &Site, command: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_production_topology_must_choose_a_seal_and_an_archive() -> anyhow::Result<()> {
+async fn new_production_topology_must_choose_a_seal_a_store_and_an_archive() -> anyhow::Result<()> {
     let mut site = Site::new()?;
     site.edit(&format!("mode = 'production'\n{ONE_NODE}"))?;
     let printed = refusal(&site, SETUP).await?;
@@ -41,7 +41,14 @@ async fn new_production_topology_must_choose_a_seal_and_an_archive() -> anyhow::
         "{printed}"
     );
 
-    site.change("audit.archive = false").await?;
+    site.edit("audit.archive = false")?;
+    let printed = refusal(&site, SETUP).await?;
+    assert!(
+        printed.contains("names no backup store") && !printed.contains("names no audit archive"),
+        "{printed}"
+    );
+
+    site.change("backup = false").await?;
     let config = "prod/us-east-1/node-1/kmsd.toml";
     site.run(&format!(
         "test -s prod/us-east-1/node-1/root.key\nkmsd check-config --config {config}"

@@ -113,6 +113,9 @@ impl Site {
         if self.is_production() && !self.section.contains("[seal") {
             topology += "seal.provider = 'file'\n";
         }
+        if self.is_production() && !self.section.contains("[backup]") {
+            topology += "backup = false\n";
+        }
         topology += &format!("{}\n[regions.us-east-1]\n", self.section);
         for id in ids {
             topology += &format!("{id} = \"localhost:{}\"\n", self.ports.base() + 10 * id);
