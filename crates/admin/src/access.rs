@@ -58,11 +58,6 @@ impl<Q> Rule<Q> {
         self
     }
 
-    /// Whether a starting node delays the call until it has fetched the revocation lists.
-    pub(crate) fn awaits_revocations(&self) -> bool {
-        !rules::REPAIRS.contains(&self.name)
-    }
-
     /// Whether a node accepts the call while its region is below the floor.
     pub(crate) fn works_below_floor(&self) -> bool {
         self.name == rules::RegionStatus.name || rules::REPAIRS.contains(&self.name)

@@ -34,7 +34,6 @@ pub(crate) struct Dispatch {
     pub(crate) parts: Arc<AdminParts>,
     pub(crate) operator: Peer<Operator>,
     pub(crate) name: &'static str,
-    pub(crate) awaits_revocations: bool,
     pub(crate) works_below_floor: bool,
 }
 
@@ -50,16 +49,13 @@ impl Dispatch {
             parts,
             operator,
             name,
-            awaits_revocations,
             works_below_floor,
         } = self;
 
         let ready = if !works_below_floor && let Some(reason) = parts.raft.why_below_floor() {
             Err(OperationError::Unavailable(reason))
-        } else if awaits_revocations {
-            await_revocation_lists(&parts.tls).await
         } else {
-            Ok(())
+            await_revocation_lists(&parts.tls, false).await
         };
         let request_id = request_id(&headers, &mut request);
         let call = parts.call(name, &operator, request_id, &headers);

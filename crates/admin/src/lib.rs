@@ -166,7 +166,6 @@ impl AdminService {
             parts: Arc::clone(&self.parts),
             operator: operator.clone(),
             name: rule.name,
-            awaits_revocations: rule.awaits_revocations(),
             works_below_floor: rule.works_below_floor(),
         };
         let run = move |headers, request: Result<Q, OperationError>| {

@@ -3,9 +3,8 @@
 
 use crate::Service;
 use kms_platform::errors::OperationError;
-use kms_platform::tls::ListenerTls;
+use kms_platform::tls::{FirstFetch, ListenerTls};
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// The time reserved before a call's deadline for running it or for returning an error.
@@ -21,47 +20,49 @@ impl Service {
         if let Some(reason) = self.node.outage() {
             return Err(OperationError::outage(&reason));
         }
-        if !self.tls.first_fetch.initialized() {
-            Box::pin(await_revocation_lists(&self.tls)).await?;
-        }
-        if let Some(checked) = self.store_checked.as_ref().filter(|checked| !*checked.borrow()) {
-            Box::pin(self.await_store_check(checked.clone(), deadline)).await?;
-        }
-        if self.replication.has_caught_up() {
+        let is_store_checked = self
+            .store_checked
+            .as_ref()
+            .is_none_or(|checked| *checked.borrow());
+        let has_lists = *self.tls.first_fetch.borrow() == FirstFetch::Finished;
+        if is_store_checked && has_lists && self.replication.has_caught_up() {
             return Ok(());
         }
-        // Without a quorum, catch-up cannot start, so report the missing quorum instead.
-        self.node.read(deadline).await?;
-        let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
-        timeout(max_wait, self.replication.caught_up()).await.map_err(|_| {
-            let text = "this node has just started, and is asking the other regions for the revocations that it has missed; try again";
-            OperationError::Unavailable(text.to_owned())
-        })
+        Box::pin(self.await_start(deadline)).await
     }
 
-    /// Waits until the node has asked its backup store whether the region's state is outdated.
-    async fn await_store_check(
-        &self,
-        mut checked: watch::Receiver<bool>,
-        deadline: Instant,
-    ) -> Result<(), OperationError> {
-        // The check needs a quorum too, so report a missing one instead.
-        self.node.read(deadline).await?;
-        let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
-        let waited = timeout(max_wait, checked.wait_for(|is_checked| *is_checked)).await;
-        waited.map(drop).map_err(|_| {
-            let text = "this node has just started, and is checking its backup store; try again";
-            OperationError::Unavailable(text.to_owned())
+    /// Waits until the node has asked the other regions and its backup store for what it has missed.
+    async fn await_start(&self, deadline: Instant) -> Result<(), OperationError> {
+        let checks = async {
+            await_revocation_lists(&self.tls, true).await?;
+            if let Some(mut checked) = self.store_checked.clone() {
+                drop(checked.wait_for(|is_checked| *is_checked).await);
+            }
+            self.replication.caught_up().await;
+            Ok(())
+        };
+        let in_time = async {
+            let max_wait = deadline.saturating_duration_since(Instant::now() + MARGIN);
+            Ok(timeout(max_wait, checks).await)
+        };
+
+        // The checks cannot start without a quorum, so a missing one is reported instead.
+        let (_, checked) = tokio::try_join!(self.node.read(deadline), in_time)?;
+        checked.unwrap_or_else(|_| {
+            let text = "this node has just started, and is asking the other regions and its backup store for the \
+                        revocations that it has missed; try again";
+            Err(OperationError::Unavailable(text.to_owned()))
         })
     }
 }
 
-/// Waits until a starting node knows which certificates were revoked while it was down.
+/// Waits until a starting node knows which certificates were revoked while it was down. See
+/// [`ListenerTls::await_first_fetch`].
 ///
 /// # Errors
 /// If the caller's certificate may be among them.
-pub async fn await_revocation_lists(tls: &ListenerTls) -> Result<(), OperationError> {
-    if tls.await_first_fetch().await {
+pub async fn await_revocation_lists(tls: &ListenerTls, needs_quorum: bool) -> Result<(), OperationError> {
+    if tls.await_first_fetch(needs_quorum).await {
         return Ok(());
     }
     Err(OperationError::Unavailable(

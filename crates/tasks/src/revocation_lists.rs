@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use kms_domain::model::revocation_lists::{PutRevocationList, RevocationList};
 use kms_domain::{Command, Proposal};
 use kms_platform::clock::Clock;
-use kms_platform::tls::{ListenerTls, SignedList};
+use kms_platform::tls::{FirstFetch, ListenerTls, SignedList};
 use kms_raft::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,8 +14,9 @@ const STATE_INTERVAL: Duration = Duration::from_millis(250);
 const PEER_INTERVAL: Duration = Duration::from_secs(3);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// How long after start-up operators' calls may wait for the lists that the node has missed.
+/// How long a starting node waits for a quorum, and for the peer regions' lists, before it lets operators in.
 const FIRST_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The rounds after which lists are verified and fetched again, because the node may have loaded another CA.
@@ -28,7 +29,7 @@ const LISTS_MAX: usize = 1_024;
 pub fn start(raft: &Node, replication: &kms_replication::Handle, tls: &ListenerTls, clock: &Clock) {
     #[cfg(feature = "faults")]
     if kms_platform::faults::hides_revocations() {
-        let _ = tls.first_fetch.set(());
+        tls.first_fetch.send_replace(FirstFetch::Finished);
         return;
     }
     let mut exchange = Exchange {
@@ -52,8 +53,24 @@ struct Exchange {
 
 impl Exchange {
     async fn run(mut self, replication: kms_replication::Handle) {
-        Box::pin(self.fetch_missed(&replication)).await;
-        let _ = self.tls.first_fetch.set(());
+        let first_fetch = self.tls.first_fetch.clone();
+        let has_quorum = Box::pin(self.fetch_missed(&replication)).await;
+        if !has_quorum {
+            first_fetch.send_replace(FirstFetch::AwaitsQuorum);
+            while self
+                .raft
+                .read(Instant::now() + FIRST_FETCH_TIMEOUT)
+                .await
+                .is_err()
+            {
+                self.read_state();
+                sleep(QUORUM_RETRY_DELAY).await;
+            }
+
+            first_fetch.send_replace(FirstFetch::Running);
+            Box::pin(self.fetch_missed(&replication)).await;
+        }
+        first_fetch.send_replace(FirstFetch::Finished);
 
         let mut retry_at = Instant::now();
         let mut has_failed = false;
@@ -87,19 +104,21 @@ impl Exchange {
         }
     }
 
-    /// Fetches the lists that the node's region and the peer regions received while the node was down.
-    async fn fetch_missed(&mut self, replication: &kms_replication::Handle) {
+    /// Fetches the lists that the node's region and the peer regions received while the node was down. Returns
+    /// whether its region has answered.
+    async fn fetch_missed(&mut self, replication: &kms_replication::Handle) -> bool {
         // The node knows its peers only once it has applied its log. Without a quorum it may not be able to.
         let _ = timeout(FIRST_FETCH_TIMEOUT, self.raft.await_floor()).await;
         if self.raft.view().state.region().is_none() {
-            return;
+            return false;
         }
 
         let deadline = Instant::now() + FIRST_FETCH_TIMEOUT;
         let mut known = BTreeSet::new();
         let peers = fetch_from_peers(&self.raft, replication, &self.tls, &mut known);
-        let _ = tokio::join!(timeout_at(deadline, peers), self.raft.read(deadline));
+        let (_, read) = tokio::join!(timeout_at(deadline, peers), self.raft.read(deadline));
         self.read_state();
+        read.is_ok()
     }
 
     fn read_state(&mut self) {

@@ -31,7 +31,7 @@ macro_rules! rules {
     };
 }
 
-/// The calls that unseal a node or repair a quorum. They wait neither for a revocation list nor for the floor.
+/// The calls that unseal a node or repair a quorum. They do not wait for the floor.
 pub(super) const REPAIRS: &[&str] = &[
     AddNode.name,
     CopyAuditTrail.name,

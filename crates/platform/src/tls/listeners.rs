@@ -5,7 +5,19 @@ use rustls_pki_types::CertificateDer;
 use std::sync::Arc;
 use std::time::Instant;
 use std::time::SystemTime;
-use tokio::sync::{SetOnce, watch};
+use tokio::sync::watch;
+
+/// How far a starting node is with fetching the revocation lists that it has missed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum FirstFetch {
+    /// The node is asking its region and the peer regions.
+    #[default]
+    Running,
+    /// Its region has no quorum, and cannot answer until it has one.
+    AwaitsQuorum,
+    /// The node has the lists of every region that responded.
+    Finished,
+}
 
 /// The TLS certificates of each listener.
 #[derive(Clone)]
@@ -24,8 +36,8 @@ pub struct ListenerTls {
     pub raft: Arc<ReloadingTls>,
     /// For connections to and from other regions.
     pub replication: Arc<ReloadingTls>,
-    /// Set when the fetch of revocation lists at start-up has finished or timed out.
-    pub first_fetch: Arc<SetOnce<()>>,
+    /// The progress of the fetch of revocation lists at start-up.
+    pub first_fetch: watch::Sender<FirstFetch>,
     /// The latest time at which the region's state had all revocation lists of the listeners.
     pub lists_shared_at: watch::Sender<Option<Instant>>,
 }
@@ -58,10 +70,17 @@ impl ListenerTls {
         kept
     }
 
-    /// Waits until a starting node has fetched the revocation lists that it missed. Returns `false` if revocations have
+    /// Waits while a starting node fetches the revocation lists that it missed. Returns `false` if revocations have
     /// arrived meanwhile, because a caller's certificate was checked against the earlier ones.
-    pub async fn await_first_fetch(&self) -> bool {
-        if self.first_fetch.initialized() {
+    ///
+    /// An operator must be able to repair a quorum, so only a call that `needs_quorum` waits for that too.
+    pub async fn await_first_fetch(&self, needs_quorum: bool) -> bool {
+        let may_run = |fetch: &FirstFetch| match fetch {
+            FirstFetch::Running => false,
+            FirstFetch::AwaitsQuorum => !needs_quorum,
+            FirstFetch::Finished => true,
+        };
+        if may_run(&self.first_fetch.borrow()) {
             return true;
         }
 
@@ -72,8 +91,8 @@ impl ListenerTls {
                 .sum()
         };
         let before = count();
-        self.first_fetch.wait().await;
-        count() == before
+        let has_ended = self.first_fetch.subscribe().wait_for(may_run).await.is_ok();
+        has_ended && count() == before
     }
 
     /// Records, for the node's status, which lists could not be stored in the region's state.

@@ -1,15 +1,13 @@
 //! Tracks whether the node is ready to serve requests.
 //!
 //! A node is ready when a call would succeed: its linearizable reads succeed, its disks complete writes, it has
-//! caught up with peer regions, it has the region's root key, its certificates for callers have not expired,
+//! caught up with peer regions and its backup store, it has the region's root key, its certificates for callers have not expired,
 //! no steadier clock contradicts its own, and it is not shutting down.
 
+use super::Running;
 use kms_domain::State;
-use kms_keyring::Keyring;
-use kms_platform::readiness::{Readiness, ReadinessStatus, not_serving};
-use kms_platform::tls::ListenerTls;
-use kms_raft::{Node, ReadHealth};
-use kms_service::audit::Audit;
+use kms_platform::readiness::{ReadinessStatus, not_serving};
+use kms_raft::ReadHealth;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +17,19 @@ use tokio::sync::watch;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Updates `readiness` whenever its conditions change, until the node stops.
-pub(super) async fn follow(
-    node: Node,
-    replication: kms_replication::Handle,
-    keyring: Arc<Keyring>,
-    audit: Arc<Audit>,
-    tls: ListenerTls,
-    mut clock_problem: watch::Receiver<Option<String>>,
-    readiness: Readiness,
-) {
+pub(super) async fn follow(running: Arc<Running>, mut clock_problem: watch::Receiver<Option<String>>) {
+    let Running {
+        raft: node,
+        replication,
+        keyring,
+        audit,
+        tls,
+        readiness,
+        ..
+    } = &*running;
     let mut reads = node.watch_read_health();
     let mut views = node.watch_views();
-    let mut catching_up = pin!(replication.catch_up());
+    let mut catching_up = pin!(catch_up(&running));
     let mut caught_up = false;
     let mut root_key_verified = false;
 
@@ -77,6 +76,19 @@ pub(super) async fn follow(
     }
 }
 
+/// Waits until the node has asked the peer regions and its backup store for what it has missed.
+async fn catch_up(running: &Running) {
+    running.replication.catch_up().await;
+    if let Some(backups) = &running.backups {
+        drop(
+            backups
+                .watch_first_check()
+                .wait_for(|is_checked| *is_checked)
+                .await,
+        );
+    }
+}
+
 /// The inputs to the readiness decision, apart from the state and the root key.
 struct Conditions {
     /// Whether a linearizable read has succeeded recently. The first one also proves that the log is replayed.
@@ -85,7 +97,7 @@ struct Conditions {
     outage: Option<String>,
     /// The reason that another member gave for not accepting this node, if any.
     exclusion: Option<String>,
-    /// Whether the node has finished waiting for pending changes from peer regions.
+    /// Whether the node has finished waiting for the peer regions and its backup store.
     caught_up: bool,
     /// The reason why the audit trail cannot be written, if any.
     audit_problem: Option<String>,

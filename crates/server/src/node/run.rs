@@ -79,16 +79,9 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
 }
 
 /// Starts the tasks that decide whether the node may serve.
-fn follow_readiness(running: &Running) {
-    tokio::spawn(readiness::follow(
-        running.raft.clone(),
-        running.replication.clone(),
-        Arc::clone(&running.keyring),
-        Arc::clone(&running.audit),
-        running.tls.clone(),
-        region_time::follow(running.raft.clone(), running.clock.clone()),
-        running.readiness.clone(),
-    ));
+fn follow_readiness(running: &Arc<Running>) {
+    let clock_problem = region_time::follow(running.raft.clone(), running.clock.clone());
+    tokio::spawn(readiness::follow(Arc::clone(running), clock_problem));
 }
 
 /// Starts the tasks that sign and archive the audit trail, and that record the uses of keys and identities.

@@ -116,7 +116,7 @@ pub(super) fn load_tls(config: &Config) -> Result<ListenerTls, NodeError> {
     };
     let http = config.http.as_ref().and_then(HttpListener::tls_files);
     Ok(ListenerTls {
-        first_fetch: Arc::default(),
+        first_fetch: tokio::sync::watch::Sender::default(),
         lists_shared_at: tokio::sync::watch::Sender::default(),
         http: http.map(|files| load("http", files)).transpose()?,
         xks: config

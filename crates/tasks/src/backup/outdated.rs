@@ -30,8 +30,11 @@ use tokio::time::{sleep, timeout};
 /// How long a starting node waits for the store's first response. It elects or finds a leader meanwhile.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long calls then wait for the whole check, which is well within their deadline.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long callers are then kept out until the whole check has ended.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a follower waits for the leader to act on the same finding.
+const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts to read the region's state.
 const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -73,17 +76,17 @@ impl Backups {
                 until: self.creator.clock.own(),
                 from: read_last_run(path.clone()).await.unwrap_or_default(),
             };
-            tokio::join!(
-                Box::pin(self.check_until_answered(downtime)),
-                Box::pin(self.end_wait_for_first_check()),
-            );
+            let check = async {
+                self.check_until_answered(downtime).await;
 
-            // An old node must not look as if it had kept running, merely because an earlier start could not check.
-            self.record_runs(path).await;
+                // An old node must not look as if it had kept running, merely because an earlier start could not check.
+                self.record_runs(path).await;
+            };
+            tokio::join!(Box::pin(check), Box::pin(self.end_wait_for_first_check()));
         })
     }
 
-    /// Lets calls in if the store does not respond, or is too slow. The check then continues in the background.
+    /// Lets calls in if the store does not respond, or stops responding. The check then continues in the background.
     async fn end_wait_for_first_check(&self) {
         if let Ok(Ok(_)) = timeout(RESPONSE_TIMEOUT, self.store.marker()).await {
             self.await_quorum().await;
@@ -214,7 +217,7 @@ impl Backups {
     async fn await_fence(&self) {
         let mut views = self.creator.raft.watch_views();
         let fenced = views.wait_for(|view| view.state.check_fence().is_err());
-        let _is_fenced = timeout(CHECK_TIMEOUT, fenced).await.is_ok();
+        let _is_fenced = timeout(FENCE_TIMEOUT, fenced).await.is_ok();
     }
 
     async fn record_runs(&self, path: PathBuf) {
