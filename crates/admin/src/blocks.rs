@@ -109,10 +109,10 @@ impl AdminCall {
             && before.block(&of).is_none()
             && self.copied_blocks(before).all(|copy| copy.block.of != of);
         let partners = before
-            .partnerships()
+            .queued_partners()
             .filter(|_| request.all_regions && !was_absent);
         Ok(v1::UnblockIdentityResponse {
-            partners: partners.map(|row| row.partner.to_string()).collect(),
+            partners: partners.map(ToString::to_string).collect(),
             was_absent,
         })
     }

@@ -3,7 +3,7 @@
 
 use crate::evaluator::evaluate_with;
 use crate::key_policy::find_iam_resource;
-use crate::{Decision, Reason, Request, Resource, Verdict};
+use crate::{Caller, Decision, Reason, Request, Resource, Verdict};
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::vocabulary::Incarnation;
@@ -53,6 +53,18 @@ fn evaluate_as_returned(
                 resolved.key = Arc::clone(key);
             }
         }
+
+        // The returning region may know the caller by another name.
+        let mut context = request.context.clone();
+        if let Caller::AccessKey { principal, id } = &mut context.caller
+            && let Some(access_key) = view.access_key(id)
+        {
+            *principal = view.principal_of(access_key);
+        }
+        let request = Request {
+            context: &context,
+            ..request.clone()
+        };
 
         let decision = evaluate_with(&view, &request, None);
         let further = disputed_records(&view, &request, &decision);

@@ -23,7 +23,7 @@ use crate::multi_region::grants::senders::record_former_primaries;
 use crate::multi_region::keys::deletions::restart_waiting_periods;
 use crate::multi_region::keys::kmip::release_confirmed_objects;
 use crate::multi_region::keys::linking::keep_linked;
-use crate::multi_region::partner_queue::queue_for_partners;
+use crate::multi_region::parcel_queue::queue_for_recipients;
 use crate::rules::backup::track_waiting_materials;
 use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
@@ -165,7 +165,7 @@ impl State {
         record_edits(self, &proposal.command, &mut changes);
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
         track_waiting_materials(self, log_index, &mut changes);
-        queue_for_partners(self, log_index, proposal, &mut changes);
+        queue_for_recipients(self, log_index, proposal, &mut changes);
 
         if let Some((principal, request)) = caller {
             self.remember(&mut changes, log_index, principal, request, &reply);

@@ -12,7 +12,7 @@ pub(crate) mod identities;
 pub(crate) mod keys;
 pub(crate) mod merging;
 pub(crate) mod outbox;
-pub(crate) mod partner_queue;
+pub(crate) mod parcel_queue;
 pub(crate) mod peer_crypto;
 
 pub use keys::confirmation::Confirmation;

@@ -2,7 +2,7 @@
 
 use kms_domain::model::command::EndGrant;
 use kms_domain::model::multi_region::RecordId;
-use kms_domain::model::parcels::{ChangeKind, HeldParcel, Partnership, QueuedChange, Unblocked};
+use kms_domain::model::parcels::{ChangeKind, Exchange, HeldParcel, QueuedChange, Unblocked};
 use kms_domain::model::peer_keys::{KeyChange, PeerGrant, PeerKey};
 use kms_proto::internal::state::v1 as pb;
 use pb::record_id::Record;
@@ -11,15 +11,15 @@ use super::DecodeError;
 use super::wire::{Field, Wire, message_in_message, messages, numbers, scalar_in_message};
 
 messages! {
-    Partnership => PartnershipRow {
-        partner, incarnation, own_incarnation, has_all_keys, newest, newest_index, delivered, left, left_under,
-        received, has_received_all, delivered_request,
+    Exchange => ExchangeRow {
+        peer, incarnation, own_incarnation, has_all_keys, newest, newest_index, delivered, left, left_under,
+        received, has_received_all, delivered_request, is_partner,
     };
-    QueuedChange => QueuedChangeRow { partner, kind, record, number, lifted, requested };
+    QueuedChange => QueuedChangeRow { peer, kind, record, number, lifted, requested };
     HeldParcel => HeldParcelRow { to, from, through, after, to_incarnation, from_incarnation, resolution, bytes };
     PeerKey => PeerKeyRow {
         region, key, enabled, deletion, usable_until, policy, tags, aliases, is_linked, is_disabled_by_link, change,
-        requested,
+        requested, as_of,
     };
     PeerGrant => PeerGrantRow { region, key, id, grant, incarnation, own_incarnation };
     KeyChange => KeyChange { enabled, cancels_deletion, policy, replaced_policies, known };

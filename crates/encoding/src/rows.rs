@@ -94,7 +94,7 @@ messages! {
     IamResource => IamResourceRow {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
-        kmip_devices, history,
+        kmip_devices, history, had_deny,
     };
     Provider => Provider { client_ids, thumbprints, key_set };
     ProviderKeys => ProviderKeysRow { id, key_set, fetched };

@@ -31,6 +31,7 @@ pub(crate) enum Topic {
     KmipReservation,
     LastUses,
     Aliases,
+    KeyRecords,
     KnownKeys,
     Material,
     KmipSearch,
@@ -106,7 +107,7 @@ impl Topic {
             Self::Survey           => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    NO,     YES,    YES],
 
             // The sender counts a parcel as safe once it is accepted, so neither side may have outdated state.
-            Self::ParcelDelivery   => [NO,     NO,     NO,     NO,     NO,     NO,     NO,     YES,    NO,     NO],
+            Self::ParcelDelivery   => [NO,     NO,     NO,     NO,     NO,     NO,     YES,    YES,    NO,     NO],
             Self::ParcelHolding    => [NO,     NO,     NO,     NO,     NO,     YES,    YES,    YES,    NO,     NO],
             Self::ParcelCollection => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    YES,    YES,    YES],
 
@@ -118,6 +119,7 @@ impl Topic {
 
             // The caller relies on what these answers omit, and a rolled-back region may get its newest disks back.
             Self::Aliases          => [NO,     NO,     NO,     NO,     YES,    NO,     NO,     YES,    NO,     YES],
+            Self::KeyRecords       => [NO,     NO,     NO,     NO,     YES,    NO,     NO,     YES,    NO,     YES],
             Self::KnownKeys        => [NO,     NO,     NO,     NO,     YES,    NO,     YES,    YES,    NO,     YES],
             Self::Material         => [NO,     NO,     NO,     NO,     YES,    NO,     YES,    YES,    NO,     YES],
 

@@ -42,9 +42,6 @@ pub enum ReplicationError {
     /// The peer region does not work with this incarnation of this region.
     #[error("the peer region refuses: {0}")]
     Refused(String),
-    /// The peer region holds as many parcels for one site as it can.
-    #[error("the peer region has no room for more changes")]
-    NoRoom,
     /// A read or a proposal in this region failed or timed out.
     #[error("a read or write in this region failed: {0}")]
     Region(String),

@@ -68,6 +68,7 @@ routed!(
     ReserveKmipChangeRequest,
     SearchKmipRequest,
     ListAliasesRequest,
+    ListKeyRecordsRequest,
     FetchRevocationListsRequest,
     FindKnownKeysRequest,
     CheckMaterialRequest

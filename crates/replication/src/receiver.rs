@@ -307,6 +307,16 @@ impl ReplicationInternal for Receiver {
         )))
     }
 
+    async fn list_key_records(
+        &self,
+        request: Request<pb::ListKeyRecordsRequest>,
+    ) -> Result<Response<pb::ListKeyRecordsResponse>, Status> {
+        let admitted = self.admit(&request, Topic::KeyRecords).await?;
+        let caller = &admitted.caller;
+        let page = answers::key_records(&caller.state, &caller.peer.name, request.get_ref());
+        Ok(Response::new(page))
+    }
+
     async fn fetch_revocation_lists(
         &self,
         request: Request<pb::FetchRevocationListsRequest>,

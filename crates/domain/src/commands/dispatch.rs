@@ -25,9 +25,9 @@ use super::multi_region::{link_key, replicate_key, update_primary_region};
 use super::parcels::{accept_parcel, change_peer_key, holding, sending};
 use super::proxy_stores;
 use super::recovery::{
-    abandon_replicas, exclude_replicas, join_council, lift_fence, record_predecessor, record_return,
-    record_rollback, remake_replicas, restore_blocks, settle_disputes, settle_loss, settle_lost_revocation,
-    settle_rolled_back, take_homes,
+    abandon_replicas, exclude_replicas, join_council, lift_fence, list_lost_revocations, record_predecessor,
+    record_return, record_rollback, remake_replicas, restore_blocks, settle_disputes, settle_loss,
+    settle_lost_revocation, settle_rolled_back, take_homes,
 };
 use super::regions::{
     add_hpke_key, bootstrap, mark_all_dirty, pair_region, pulse, put_endpoints, raise_feature_level,

@@ -1,4 +1,4 @@
-//! The commands that move changes between stand-in partners. See [`crate::model::parcels`].
+//! The commands that move changes between sites. See [`crate::model::parcels`].
 
 pub(super) mod accept_parcel;
 pub(super) mod change_peer_key;

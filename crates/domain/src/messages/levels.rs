@@ -32,7 +32,7 @@ impl<M> AnyShipment<M> {
                     record.opts_out_of_protection = false;
                 }
                 IdentityRecord::AccessKey(record) => record.deactivations.clear(),
-                IdentityRecord::IamResource(_) => {}
+                IdentityRecord::IamResource(row) => row.had_deny = false,
             },
             _ => {}
         }
@@ -57,8 +57,10 @@ impl Command {
                 IdentityRecord::Account(record) if record.opts_out_of_protection => {
                     Some(DEFAULT_PROTECTION_LEVEL)
                 }
+                IdentityRecord::IamResource(row) if row.had_deny => Some(IDENTIFIED_STATUS_LEVEL),
                 _ => None,
             },
+            Self::PutIamResource(row) if row.had_deny => Some(IDENTIFIED_STATUS_LEVEL),
             Self::SettleDisputes(settle) if settle.setting == Some(Setting::Status) => {
                 Some(IDENTIFIED_STATUS_LEVEL)
             }
@@ -85,11 +87,12 @@ fn level_of_row(row: &Row) -> Option<u32> {
         Row::Account(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
             Some(IDENTIFIED_STATUS_LEVEL)
         }
+        Row::IamResource(row) if row.had_deny => Some(IDENTIFIED_STATUS_LEVEL),
         Row::Tombstone(row) if !row.deleted_by.is_empty() => Some(CANCELLATIONS_LEVEL),
         Row::AccessKey(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
             Some(IDENTIFIED_STATUS_LEVEL)
         }
-        Row::Partnership(_)
+        Row::Exchange(_)
         | Row::QueuedChange(_)
         | Row::HeldParcel(_)
         | Row::PeerKey(_)

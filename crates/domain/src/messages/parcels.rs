@@ -16,18 +16,17 @@ pub fn add_to_parcel(
     change: &QueuedChange,
     tag_of: impl FnOnce(&Block) -> BlockTag,
 ) {
-    let partnership = state.partnership(&change.partner);
+    let exchange = state.exchange(&change.peer);
     parcel.through = change.number;
-    parcel.received = partnership.map_or(0, |row| row.received);
-    parcel.is_complete = partnership.is_some_and(|row| row.has_all_keys)
-        && state
-            .queued_changes(&change.partner, change.number)
-            .next()
-            .is_none();
+    parcel.received = exchange.map_or(0, |row| row.received);
+    parcel.is_complete = exchange.is_some_and(|row| row.has_all_keys)
+        && state.queued_changes(&change.peer, change.number).next().is_none();
 
     match (change.kind, change.record) {
         // A returning partner may have to refuse the record, but can always apply its disables.
-        (ChangeKind::Shipped, RecordId::Key(name)) => add_disables(state, parcel, name),
+        (ChangeKind::Shipped, RecordId::Key(name)) if exchange.is_some_and(|row| row.is_partner) => {
+            add_disables(state, parcel, name);
+        }
         (ChangeKind::Regional, RecordId::Key(name)) => {
             add_disables(state, parcel, name);
             match state.key(&name) {
@@ -94,11 +93,11 @@ fn add_disables(state: &State, parcel: &mut AcceptParcel, key: KeyName) {
     }
 }
 
-/// Returns the commands that apply a partner's parcel, in order. Its shipments must have been applied before.
+/// Returns the commands that apply a parcel, in order. Its shipments must have been applied before.
 pub fn parcel_commands(state: &State, mut parcel: AcceptParcel) -> Vec<Command> {
     let from = parcel.from.clone();
     if state
-        .partnership(&from)
+        .exchange(&from)
         .is_some_and(|row| parcel.through <= row.received)
     {
         return Vec::new();

@@ -16,9 +16,10 @@ pub use super::key_store::{
 pub use super::kmip::{ChangeKmipObject, CreateKmipObject, DisableKmipCopy, ReplicateKmipObject};
 pub use super::kmip_regions::{RecordKmipCoverage, ReserveKmipChange};
 use super::last_use::LastUse;
+pub use super::lost_revocations::ListLostRevocations;
 pub use super::lost_revocations::SettleLostRevocation;
 use super::parcels::HeldParcel;
-pub use super::parcels::{AcceptParcel, QueueKeys, RecordParcels, ReleaseParcels, SetPartners};
+pub use super::parcels::{AcceptParcel, QueueKeys, RecordParcels, ReleaseParcels, SetRecipients};
 pub use super::peer_aliases::CopyPeerAliases;
 use super::peer_blocks::{BlockTag, PeerBlock};
 pub use super::peer_keys::ChangePeerKey;

@@ -282,23 +282,25 @@ macro_rules! every_command {
             13 Assists LiftBlocks(IdentityId) by block_identity::lift();
             /// Like `LiftBlocks`, and has the stand-in partners remove their blocks too.
             15 Assists UnblockEverywhere(IdentityId) by block_identity::lift_everywhere();
-            /// Sets the stand-in partners for which changes are queued.
-            15 Assists SetPartners(SetPartners) { partners } by sending::set_partners();
+            /// Sets the sites for which changes are queued.
+            15 Assists SetRecipients(SetRecipients) { sites, partners } by sending::set_recipients();
             /// Queues existing multi-Region keys and their grants for a new partner.
-            15 Keeps QueueKeys(QueueKeys) { partner, incarnation, records, is_last } by sending::queue_keys();
-            /// Records that a partner, or a majority of the council, has the queued changes.
+            15 Keeps QueueKeys(QueueKeys) { peer, incarnation, records, is_last } by sending::queue_keys();
+            /// Records that a site, or a majority of the council, has the queued changes.
             15 Assists RecordParcels(RecordParcels) {
-                partner, incarnation, through, left_under
+                peer, incarnation, through, left_under
             } by sending::record_parcels();
             /// Stores a parcel that one site leaves for another.
             15 Edits HoldParcel(Box<HeldParcel>) by holding::hold();
             /// Drops parcels that their recipient has applied.
             15 Assists ReleaseParcels(ReleaseParcels) { to, from, parcels } by holding::release();
-            /// Applies a partner's parcel.
+            /// Applies another site's parcel.
             15 Edits AcceptParcel(Box<AcceptParcel>) {
                 from, incarnation, after, through, is_complete, keys, deleted_keys, grants, ended_grants, blocks,
                 unblocked, disables, key_changes, received
             } by accept_parcel::handle();
+            /// Lists the lost revocations that a partner's records of this region's keys show.
+            15 Assists ListLostRevocations(ListLostRevocations) { found, compared } by list_lost_revocations::handle();
             /// Changes a lost region's copy of a multi-Region key.
             15 Edits ChangePeerKey(Box<ChangePeerKey>) { region, key, change, from } by change_peer_key::handle();
             /// Stores which other regions hold a peer's KMIP objects.

@@ -118,7 +118,8 @@ impl Edit {
 impl Dispute {
     /// Whether a call must also be allowed with the returned value.
     pub fn is_enforced(&self) -> bool {
-        self.kind != DisputeKind::Waiting
+        // A name waits for review, but policies can test it.
+        self.kind != DisputeKind::Waiting || self.setting == Setting::Name
     }
 }
 

@@ -68,6 +68,8 @@ pub struct IamResource {
     pub kmip_devices: Vec<super::kmip::KmipDevice>,
     /// The edits of the settings. `None` if the resource is deleted, or was written below feature level 14.
     pub history: Option<Arc<History>>,
+    /// Whether this is a deleted policy that had a Deny statement. A lost region may have attached it to someone.
+    pub had_deny: bool,
 }
 
 /// The settings that determine which of an OIDC provider's tokens are accepted.
@@ -147,6 +149,7 @@ impl IamResource {
             provider: None,
             kmip_devices: Vec::new(),
             history: None,
+            had_deny: false,
         }
     }
 

@@ -149,3 +149,12 @@ pub struct SettleLostRevocation {
     /// Whether to apply it.
     pub applies: bool,
 }
+
+/// Adds lost revocations to the list of a restored region.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListLostRevocations {
+    /// The items. They get their numbers when they are stored.
+    pub found: Vec<LostRevocation>,
+    /// The partner whose records have now all been compared, if this is the last such command for it.
+    pub compared: Option<RegionName>,
+}

@@ -1,8 +1,8 @@
-//! The changes that a stand-in partner must get even if this region is lost before it can deliver them.
+//! The changes that another site must get even if this region is lost before it can deliver them.
 //!
-//! A region numbers such changes in a queue for each partner. A **parcel** has the current form of everything in a
-//! range of those numbers. The leader delivers it to the partner or, if the partner does not respond, leaves it with
-//! the other members of the council. They hold it, encrypted, until the partner has applied it.
+//! A region numbers such changes in a queue for each peer. A **parcel** has the current form of everything in a
+//! range of those numbers. The leader delivers it to the peer or, if the peer does not respond, leaves it with
+//! the other members of the council. They hold it, encrypted, until the peer has applied it.
 
 use super::command::{DisableLinkedKey, EndGrant};
 use super::grant::Grant;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// How a [`QueuedChange`] interprets its record id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChangeKind {
-    /// The record is in the partner's outbox. The change leaves the queue when the record leaves the outbox.
+    /// The record is in the peer's outbox. The change leaves the queue when the record leaves the outbox.
     Shipped,
     /// The id names something that no record carries: a copy's own settings and pending disables, a grant of a
     /// multi-Region key, or the block of an identity.
@@ -26,11 +26,11 @@ pub enum ChangeKind {
     ForLostRegion,
 }
 
-/// A change that a partner has not acknowledged.
+/// A change that a peer has not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuedChange {
-    /// The partner.
-    pub partner: RegionName,
+    /// The peer.
+    pub peer: RegionName,
     /// What `record` means.
     pub kind: ChangeKind,
     /// The subject of the change.
@@ -44,22 +44,24 @@ pub struct QueuedChange {
     pub requested: u64,
 }
 
-/// The exchange of parcels with one partner. Changes are queued only while this row exists.
+/// The exchange of parcels with one peer. Changes are queued only while this row exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Partnership {
-    /// The partner.
-    pub partner: RegionName,
-    /// The partner's incarnation. The progress below is void once either region is restored.
+pub struct Exchange {
+    /// The peer.
+    pub peer: RegionName,
+    /// The peer's incarnation. The progress below is void once either region is restored.
     pub incarnation: Incarnation,
     /// This region's incarnation.
     pub own_incarnation: Incarnation,
+    /// Whether the peer is a stand-in partner. Other sites get only revocations of [`ChangeKind::Shipped`].
+    pub is_partner: bool,
     /// Whether the multi-Region keys from before this row have been queued.
     pub has_all_keys: bool,
     /// The number of the newest queued change.
     pub newest: u64,
     /// The log index of that change.
     pub newest_index: u64,
-    /// The partner has all changes up to this number.
+    /// The peer has all changes up to this number.
     pub delivered: u64,
     /// The highest [`QueuedChange::requested`] of a key among those changes.
     pub delivered_request: u64,
@@ -67,7 +69,7 @@ pub struct Partnership {
     pub left: u64,
     /// The resolution that defined that council. A later one may have replaced the holders.
     pub left_under: u64,
-    /// This region has all of the partner's changes up to this number.
+    /// This region has all of the peer's changes up to this number.
     pub received: u64,
     /// Whether those include all of its keys and grants.
     pub has_received_all: bool,
@@ -102,7 +104,7 @@ pub struct AcceptParcel {
     pub disables: Vec<DisableLinkedKey>,
     /// The changes that its callers have made in place of a lost region, which are proposed likewise.
     pub key_changes: Vec<ChangePeerKey>,
-    /// See [`Partnership::received`]. The settings above include the receiver's changes up to this number.
+    /// See [`Exchange::received`]. The settings above include the receiver's changes up to this number.
     pub received: u64,
 }
 
@@ -136,18 +138,20 @@ pub struct HeldParcel {
     pub bytes: Arc<[u8]>,
 }
 
-/// Sets the partners for which changes are queued.
+/// Sets the peers for which changes are queued.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SetPartners {
+pub struct SetRecipients {
     /// Paired sites.
+    pub sites: Vec<RegionName>,
+    /// The stand-in partners among them.
     pub partners: Vec<RegionName>,
 }
 
-/// Queues multi-Region keys and grants that are older than a [`Partnership`].
+/// Queues multi-Region keys and grants that are older than an [`Exchange`] with a partner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueKeys {
-    /// The partner.
-    pub partner: RegionName,
+    /// The peer.
+    pub peer: RegionName,
     /// Its incarnation.
     pub incarnation: Incarnation,
     /// The next keys and grants.
@@ -159,13 +163,13 @@ pub struct QueueKeys {
 /// Records who has the queued changes up to a number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordParcels {
-    /// The partner.
-    pub partner: RegionName,
+    /// The peer.
+    pub peer: RegionName,
     /// Its incarnation.
     pub incarnation: Incarnation,
     /// The number of the last change.
     pub through: u64,
-    /// `None` if the partner has them. Otherwise, see [`Partnership::left_under`].
+    /// `None` if the peer has them. Otherwise, see [`Exchange::left_under`].
     pub left_under: Option<u64>,
 }
 

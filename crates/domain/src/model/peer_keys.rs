@@ -37,6 +37,9 @@ pub struct PeerKey {
     pub change: Option<KeyChange>,
     /// See [`QueuedChange::requested`](super::parcels::QueuedChange::requested).
     pub requested: u64,
+    /// In a stored record, the partner's last change in the parcel that has changed these settings or ended a grant.
+    /// A restored partner can tell from it whether the record is newer than its own state.
+    pub as_of: u64,
 }
 
 /// A partner's grant on its copy of a multi-Region key.

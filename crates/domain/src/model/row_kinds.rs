@@ -91,9 +91,9 @@ macro_rules! every_row_kind {
             /// A peer whose feature level is too low for grants.
             233 PausedGrants(peer: RegionName) $crate::model::grant::PausedGrants in paused_grants wraps [];
             /// The exchange of parcels with a stand-in partner.
-            244 Partnership(partner: RegionName) $crate::model::parcels::Partnership in partnerships wraps [];
+            244 Exchange(peer: RegionName) $crate::model::parcels::Exchange in exchanges wraps [];
             /// A change that a stand-in partner has not acknowledged.
-            245 QueuedChange(partner: RegionName, kind: $crate::model::parcels::ChangeKind, record: RecordId) $crate::model::parcels::QueuedChange in queued_changes wraps [];
+            245 QueuedChange(peer: RegionName, kind: $crate::model::parcels::ChangeKind, record: RecordId) $crate::model::parcels::QueuedChange in queued_changes wraps [];
             /// An encrypted parcel that one site has left here for another.
             246 HeldParcel(to: RegionName, from: RegionName, through: u64) $crate::model::parcels::HeldParcel in held_parcels wraps [];
             /// The settings of a stand-in partner's copy of a multi-Region key.

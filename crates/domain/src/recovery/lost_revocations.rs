@@ -11,6 +11,7 @@ mod comparison;
 mod description;
 pub(crate) mod former_home;
 mod iam;
+mod partner_records;
 pub(crate) mod remedy;
 
 use crate::feature_level::{DECIDED_REVOCATIONS_LEVEL, KEPT_REVOCATIONS_LEVEL};
@@ -61,15 +62,24 @@ impl State {
 
     /// Adds a revocation that a peer has reported since the restore, unless the list has it or is full.
     pub(crate) fn add_lost_revocation(&self, changes: &mut Changes, revocation: Revocation) {
-        let is_listed = self
-            .lost_revocations
-            .values()
-            .any(|row| row.revocation == revocation);
-        if !is_listed && self.lost_revocations.len() < LOST_REVOCATIONS_MAX {
+        self.add_lost_revocations(changes, [(revocation, None)]);
+    }
+
+    /// Like [`State::add_lost_revocation`], for several that may hold the fence.
+    pub(crate) fn add_lost_revocations(
+        &self,
+        changes: &mut Changes,
+        found: impl IntoIterator<Item = (Revocation, Option<Decision>)>,
+    ) {
+        let is_listed = |lost: &Revocation| self.lost_revocations.values().any(|row| row.revocation == *lost);
+        let room = LOST_REVOCATIONS_MAX.saturating_sub(self.lost_revocations.len());
+        let new = found.into_iter().filter(|(lost, _)| !is_listed(lost)).take(room);
+
+        for (id, (revocation, decision)) in (next_id(self)..=u64::MAX).zip(new) {
             changes.put(Row::LostRevocation(Arc::new(LostRevocation {
-                id: next_id(self),
+                id,
                 revocation,
-                decision: None,
+                decision,
             })));
         }
     }

@@ -156,7 +156,7 @@ impl Candidates<'_> {
             | Row::Adoption(_)
             | Row::EndedGrants(_)
             | Row::PausedGrants(_)
-            | Row::Partnership(_)
+            | Row::Exchange(_)
             | Row::QueuedChange(_)
             | Row::HeldParcel(_)
             | Row::ReadThrough(_)

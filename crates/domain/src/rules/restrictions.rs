@@ -42,7 +42,8 @@ fn denies(text: &PolicyText) -> bool {
     text.document(Kind::Identity).is_none_or(Document::has_deny)
 }
 
-fn policy_denies(state: &State, id: &IamId) -> bool {
+/// Whether a managed policy has a Deny statement, or may have one after a dispute.
+pub(crate) fn policy_denies(state: &State, id: &IamId) -> bool {
     if let Some(policy) = BuiltInPolicy::of(id) {
         return denies(&policy.document.into());
     }

@@ -69,6 +69,14 @@ impl State {
         target.is_some_and(|row| row.deleted)
     }
 
+    /// Whether the disputed value refers to a deleted policy or group that only gave access. A deleted restriction cannot
+    /// be evaluated any more, so it denies every call until someone decides.
+    fn is_void(&self, dispute: &Dispute) -> bool {
+        let reference = dispute.setting.reference(dispute.value.as_ref());
+        let target = reference.and_then(|id| self.iam_resource(&id));
+        dispute.setting != Setting::Boundary && target.is_some_and(|row| row.deleted && !row.had_deny)
+    }
+
     /// Returns a state in which `records` have the enforced values that `author` gave them, and no disputes.
     /// It serves only to evaluate a request, because its indexes are not complete.
     #[must_use]
@@ -76,9 +84,7 @@ impl State {
         let mut view = self.clone();
         for record in records {
             let disputes = self.disputes_of(*record).iter().filter(|dispute| {
-                dispute.is_enforced()
-                    && dispute.edit.author == author
-                    && !self.refers_to_deleted(&dispute.setting, dispute.value.as_ref())
+                dispute.is_enforced() && dispute.edit.author == author && !self.is_void(dispute)
             });
 
             match record {

@@ -1,10 +1,10 @@
-//! Queries about the changes that are queued for stand-in partners, and about the parcels that this region holds.
+//! Queries about the changes that are queued for other sites, and about the parcels that this region holds.
 
 use super::State;
 use crate::feature_level::PARCELS_LEVEL;
 use crate::model::key::KeyName;
 use crate::model::multi_region::RecordId;
-use crate::model::parcels::{ChangeKind, HeldParcel, Partnership, QueuedChange};
+use crate::model::parcels::{ChangeKind, Exchange, HeldParcel, QueuedChange};
 use crate::model::rows::PeerRegion;
 use crate::vocabulary::RegionName;
 use imbl::OrdMap;
@@ -21,15 +21,15 @@ pub(crate) struct ParcelIndex {
 
 impl ParcelIndex {
     pub(super) fn insert_change(&mut self, row: &Arc<QueuedChange>) {
-        let queue = self.queues.entry(row.partner.clone()).or_default();
+        let queue = self.queues.entry(row.peer.clone()).or_default();
         queue.insert(row.number, Arc::clone(row));
     }
 
     pub(super) fn remove_change(&mut self, row: &QueuedChange) {
-        let queue = self.queues.entry(row.partner.clone()).or_default();
+        let queue = self.queues.entry(row.peer.clone()).or_default();
         queue.remove(&row.number);
         if queue.is_empty() {
-            self.queues.remove(&row.partner);
+            self.queues.remove(&row.peer);
         }
     }
 
@@ -58,66 +58,67 @@ impl State {
         self.has_parcels() && self.check_fence().is_ok()
     }
 
-    /// The partners for which changes are queued.
-    pub fn partnerships(&self) -> impl Iterator<Item = &Arc<Partnership>> {
-        self.partnerships.values()
+    /// The peers for which changes are queued.
+    pub fn exchanges(&self) -> impl Iterator<Item = &Arc<Exchange>> {
+        self.exchanges.values()
     }
 
-    /// The exchange with a partner, unless one of the two regions has been restored since it began.
-    pub fn partnership(&self, partner: &RegionName) -> Option<&Arc<Partnership>> {
-        let (own, peer) = self.region().zip(self.peer(partner))?;
-        let row = self.partnerships.get(partner)?;
-        ((row.own_incarnation, row.incarnation) == (own.incarnation, peer.incarnation)).then_some(row)
+    /// The stand-in partners among them.
+    pub fn queued_partners(&self) -> impl Iterator<Item = &RegionName> {
+        self.exchanges().filter(|row| row.is_partner).map(|row| &row.peer)
     }
 
-    /// The changes in a partner's queue whose numbers follow `after`, in order.
+    /// The exchange with a peer, unless one of the two regions has been restored since it began.
+    pub fn exchange(&self, peer: &RegionName) -> Option<&Arc<Exchange>> {
+        let (own, pinned) = self.region().zip(self.peer(peer))?;
+        let row = self.exchanges.get(peer)?;
+        ((row.own_incarnation, row.incarnation) == (own.incarnation, pinned.incarnation)).then_some(row)
+    }
+
+    /// The changes in a peer's queue whose numbers follow `after`, in order.
     pub fn queued_changes(
         &self,
-        partner: &RegionName,
+        peer: &RegionName,
         after: u64,
     ) -> impl Iterator<Item = &Arc<QueuedChange>> + use<'_> {
-        let queue = self.derived.parcels.queues.get(partner).into_iter();
+        let queue = self.derived.parcels.queues.get(peer).into_iter();
         queue
             .flat_map(move |queue| queue.range((Bound::Excluded(after), Bound::Unbounded)))
             .map(|(_, row)| row)
     }
 
-    /// The length of a partner's queue.
-    pub fn queued_change_count(&self, partner: &RegionName) -> usize {
-        self.derived.parcels.queues.get(partner).map_or(0, OrdMap::len)
+    /// The length of a peer's queue.
+    pub fn queued_change_count(&self, peer: &RegionName) -> usize {
+        self.derived.parcels.queues.get(peer).map_or(0, OrdMap::len)
     }
 
-    /// Whether a partner's queue has a change that its outbox does not carry.
-    pub fn has_unshipped_changes(&self, partner: &RegionName) -> bool {
-        let first = (
-            partner.clone(),
-            ChangeKind::Regional,
-            RecordId::Key(KeyName::FIRST),
-        );
+    /// Whether a peer's queue has a change that its outbox does not carry.
+    pub fn has_unshipped_changes(&self, peer: &RegionName) -> bool {
+        let first = (peer.clone(), ChangeKind::Regional, RecordId::Key(KeyName::FIRST));
         let mut following = self.queued_changes.range(first..);
-        following.next().is_some_and(|(_, row)| row.partner == *partner)
+        following.next().is_some_and(|(_, row)| row.peer == *peer)
     }
 
-    /// The number up to which the partner, or else a majority of the council, has the queued changes.
-    pub fn shared_through(&self, partnership: &Partnership) -> u64 {
-        if partnership.left_under == self.newest_resolution_number() {
-            partnership.left.max(partnership.delivered)
+    /// The number up to which the peer, or else a majority of the council, has the queued changes.
+    pub fn shared_through(&self, exchange: &Exchange) -> u64 {
+        if exchange.left_under == self.newest_resolution_number() {
+            exchange.left.max(exchange.delivered)
         } else {
-            partnership.delivered
+            exchange.delivered
         }
     }
 
-    /// The number of the oldest change that neither the partner nor a majority of the council has.
-    pub fn oldest_unshared_change(&self, partner: &RegionName) -> Option<u64> {
-        let shared = self.shared_through(self.partnership(partner)?);
-        self.queued_changes(partner, shared).next().map(|row| row.number)
+    /// The number of the oldest change that neither the peer nor a majority of the council has.
+    pub fn oldest_unshared_change(&self, peer: &RegionName) -> Option<u64> {
+        let shared = self.shared_through(self.exchange(peer)?);
+        self.queued_changes(peer, shared).next().map(|row| row.number)
     }
 
-    /// Whether the partner has yet to acknowledge changes that were left with the other members.
-    pub fn has_left_changes_for(&self, partner: &RegionName) -> bool {
-        let oldest = self.queued_changes(partner, 0).next();
-        let both = oldest.zip(self.partnership(partner));
-        both.is_some_and(|(oldest, partnership)| oldest.number <= self.shared_through(partnership))
+    /// Whether the peer has yet to acknowledge changes that were left with the other members.
+    pub fn has_left_changes_for(&self, peer: &RegionName) -> bool {
+        let oldest = self.queued_changes(peer, 0).next();
+        let both = oldest.zip(self.exchange(peer));
+        both.is_some_and(|(oldest, exchange)| oldest.number <= self.shared_through(exchange))
     }
 
     /// The number of the newest resolution, or zero.

@@ -8,6 +8,8 @@ use crate::model::multi_region::Role;
 use crate::model::peer_keys::{KeyChange, PeerKey};
 use crate::vocabulary::{GrantId, KeyArn, KeyOrigin, RegionName, Timestamp};
 use std::borrow::Cow;
+use std::ops::Bound;
+use std::sync::Arc;
 
 impl Key {
     /// Whether each copy of the key has settings of its own.
@@ -108,6 +110,20 @@ impl State {
         })
     }
 
+    /// The stored records of a partner's copies, from `after` (exclusive).
+    pub fn peer_keys_after(
+        &self,
+        region: &RegionName,
+        after: Option<KeyName>,
+    ) -> impl Iterator<Item = &Arc<PeerKey>> + use<'_> {
+        let region = region.clone();
+        let start = after.map_or(Bound::Included(KeyName::FIRST), Bound::Excluded);
+        let following = self
+            .peer_keys
+            .range((start.map(|key| (region.clone(), key)), Bound::Unbounded));
+        following.map_while(move |(_, row)| (row.region == region).then_some(row))
+    }
+
     /// The grants on a partner's copy of a key.
     pub fn peer_grants(&self, region: &RegionName, key: KeyName) -> impl Iterator<Item = &Grant> + use<'_> {
         let all = (region.clone(), key, GrantId::FIRST)..=(region.clone(), key, GrantId::LAST);
@@ -141,6 +157,7 @@ impl State {
             is_disabled_by_link: key.is_disabled_by_link(),
             change: None,
             requested: 0,
+            as_of: 0,
         }
     }
 }

@@ -206,7 +206,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 124;
+pub(super) const COMMAND_KINDS: usize = 125;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -328,13 +328,14 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::PauseGrants(_) => 108,
         Command::PauseReadingThrough(_) => 109,
         Command::UnblockEverywhere(_) => 113,
-        Command::SetPartners(_) => 114,
+        Command::SetRecipients(_) => 114,
         Command::QueueKeys(_) => 115,
         Command::RecordParcels(_) => 116,
         Command::HoldParcel(_) => 117,
         Command::ReleaseParcels(_) => 118,
         Command::AcceptParcel(_) => 119,
         Command::ChangePeerKey(_) => 120,
+        Command::ListLostRevocations(_) => 124,
     }
 }
 
@@ -458,13 +459,14 @@ impl Sample for Command {
             108 => Self::PauseGrants(source.draw()),
             109 => Self::PauseReadingThrough(source.draw()),
             113 => Self::UnblockEverywhere(source.draw()),
-            114 => Self::SetPartners(source.draw()),
+            114 => Self::SetRecipients(source.draw()),
             115 => Self::QueueKeys(source.draw()),
             116 => Self::RecordParcels(source.draw()),
             117 => Self::HoldParcel(source.draw()),
             118 => Self::ReleaseParcels(source.draw()),
             119 => Self::AcceptParcel(source.draw()),
             120 => Self::ChangePeerKey(source.draw()),
+            124 => Self::ListLostRevocations(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

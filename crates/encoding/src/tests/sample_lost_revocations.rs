@@ -1,8 +1,8 @@
 //! Random lost revocations.
 
 use kms_domain::model::lost_revocations::{
-    Decision, LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState, LostRevocation,
-    NewerIamResource, Revocation, SettleLostRevocation,
+    Decision, ListLostRevocations, LostAlias, LostIamSetting, LostKeyPolicy, LostKeyTag, LostKmipState,
+    LostRevocation, NewerIamResource, Revocation, SettleLostRevocation,
 };
 
 use super::sample::{Sample, Source, sampled};
@@ -16,6 +16,7 @@ sampled! {
     LostKmipState { key, later }
     LostIamSetting { id, setting, restored, later }
     SettleLostRevocation { id, applies }
+    ListLostRevocations { found, compared }
 }
 
 impl Sample for Decision {

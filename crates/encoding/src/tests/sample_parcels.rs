@@ -1,30 +1,30 @@
 //! Arbitrary rows and commands about parcels.
 
 use kms_domain::model::parcels::{
-    AcceptParcel, ChangeKind, HeldParcel, Partnership, QueueKeys, QueuedChange, RecordParcels,
-    ReleaseParcels, SetPartners, Unblocked,
+    AcceptParcel, ChangeKind, Exchange, HeldParcel, QueueKeys, QueuedChange, RecordParcels, ReleaseParcels,
+    SetRecipients, Unblocked,
 };
 use kms_domain::model::peer_keys::{ChangePeerKey, KeyChange, PeerGrant, PeerKey};
 
 use super::sample::{Sample, Source, sampled};
 
 sampled! {
-    Partnership {
-        partner, incarnation, own_incarnation, has_all_keys, newest, newest_index, delivered, left,
-        left_under, received, has_received_all, delivered_request
+    Exchange {
+        peer, incarnation, own_incarnation, has_all_keys, newest, newest_index, delivered, left,
+        left_under, received, has_received_all, delivered_request, is_partner
     }
-    QueuedChange { partner, kind, record, number, lifted, requested }
+    QueuedChange { peer, kind, record, number, lifted, requested }
     HeldParcel { to, from, through, after, to_incarnation, from_incarnation, resolution, bytes }
     PeerKey {
         region, key, enabled, deletion, usable_until, policy, tags, aliases, is_linked, is_disabled_by_link,
-        change, requested
+        change, requested, as_of
     }
     PeerGrant { region, key, id, grant, incarnation, own_incarnation }
     KeyChange { enabled, cancels_deletion, policy, replaced_policies, known }
     Unblocked { of, lifted }
-    SetPartners { partners }
-    QueueKeys { partner, incarnation, records, is_last }
-    RecordParcels { partner, incarnation, through, left_under }
+    SetRecipients { sites, partners }
+    QueueKeys { peer, incarnation, records, is_last }
+    RecordParcels { peer, incarnation, through, left_under }
     ReleaseParcels { to, from, parcels }
     AcceptParcel {
         from, incarnation, after, through, is_complete, keys, deleted_keys, grants, ended_grants, blocks,

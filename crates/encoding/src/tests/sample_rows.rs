@@ -99,7 +99,7 @@ sampled! {
     IamResource {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,
-        kmip_devices, history,
+        kmip_devices, history, had_deny,
     }
     Provider { client_ids, thumbprints, key_set }
     ProviderKeys { id, key_set, fetched }
@@ -296,7 +296,7 @@ pub(super) const fn row_kind(row: &Row) -> usize {
         Row::EndedGrants(_) => 37,
         Row::PausedGrants(_) => 38,
         Row::ReadThrough(_) => 39,
-        Row::Partnership(_) => 40,
+        Row::Exchange(_) => 40,
         Row::QueuedChange(_) => 41,
         Row::HeldParcel(_) => 42,
         Row::PeerKey(_) => 43,
@@ -346,7 +346,7 @@ impl Sample for Row {
             37 => Self::EndedGrants(Arc::new(source.draw())),
             38 => Self::PausedGrants(Arc::new(source.draw())),
             39 => Self::ReadThrough(Arc::new(source.draw())),
-            40 => Self::Partnership(Arc::new(source.draw())),
+            40 => Self::Exchange(Arc::new(source.draw())),
             41 => Self::QueuedChange(Arc::new(source.draw())),
             42 => Self::HeldParcel(Arc::new(source.draw())),
             43 => Self::PeerKey(Arc::new(source.draw())),

@@ -2,8 +2,9 @@
 //! would otherwise accept access keys that were deleted meanwhile. A node does so again before it takes callers back
 //! from its stand-in partners, for example after a partition.
 //!
-//! A partner that does not respond has left its revocations with a majority of the council. Any other majority includes
-//! one of those members, so a site that was wholly down waits until it has asked one.
+//! A site that does not respond has left its revocations with a majority of the council. Any other majority includes
+//! one of those members, so a starting node asks them too. A stand-in partner that was wholly down even waits until it has
+//! reached one, because it serves the silent site's callers.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 /// The same limit before a site takes its callers back. It can be longer, because the partner serves them.
 const RENEWED_CATCH_UP_MAX: Duration = Duration::from_secs(20);
 
-/// How long a site that was wholly down tries to reach a majority, and how long a peer's queue may stand still.
+/// How long a partner that was wholly down tries to reach a majority, and how long the changes for it may stand still.
 const MAJORITY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How long a renewed catch-up is valid. A load balancer needs several successful probes in that time.
@@ -178,7 +179,7 @@ async fn quorum_state(shared: &Shared) -> Arc<State> {
     }
 }
 
-/// Catches up with the selected sites and, unless all partners answer, with the other members. Records which partners'
+/// Catches up with the selected sites and, unless all of those answer, with the other members. Records which partners'
 /// revocations may be missing. Returns `false` if a partner is silent, and so are too many members.
 async fn ask_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> bool, wait_max: Duration) -> bool {
     let state = quorum_state(shared).await;
@@ -188,11 +189,12 @@ async fn ask_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> bool, 
         .filter(|name| shared.partners.contains(name))
         .collect();
     let is_selected = |peer: &PeerRegion| state.shares_with(peer) && selects(peer);
+    let selected = || state.peers().filter(|peer| is_selected(peer));
     let is_member = |name: &RegionName| state.other_members().any(|peer| peer.name == *name);
 
     let mut waits = JoinSet::new();
     for peer in state.peers() {
-        if is_selected(peer) || (!partners.is_empty() && is_member(&peer.name)) {
+        if is_selected(peer) || (selected().next().is_some() && is_member(&peer.name)) {
             let (shared, peer) = (Arc::clone(shared), Arc::clone(peer));
             waits.spawn(async move { (peer.name.clone(), ask_peer(&shared, &peer, wait_max).await) });
         }
@@ -214,13 +216,13 @@ async fn ask_peers(shared: &Arc<Shared>, selects: impl Fn(&PeerRegion) -> bool, 
 
     while let Some(answer) = waits.join_next().await {
         answers.extend(answer.ok());
-        let has_asked_sites = state
-            .peers()
-            .all(|peer| !is_selected(peer) || answer_of(&answers, &peer.name).is_some());
-        let has_heard_partners = partners
-            .iter()
-            .all(|name| answer_of(&answers, name) > Some(Answer::Silent));
-        if has_asked_sites && (has_heard_partners || has_majority(&answers, Answer::Complete)) {
+        let worst = selected().map(|peer| answer_of(&answers, &peer.name)).min();
+        let is_done = match worst {
+            Some(None) => false,
+            Some(Some(Answer::Silent)) => has_majority(&answers, Answer::Complete),
+            Some(Some(Answer::Incomplete | Answer::Complete)) | None => true,
+        };
+        if is_done {
             break;
         }
     }
@@ -271,9 +273,9 @@ impl Backlog {
     fn update(&mut self, state: &State, peer: &PeerRegion, response: &pb::GreetResponse) -> bool {
         let newest = *self.newest.get_or_insert(response.newest_queued);
 
-        // The changes may have come through another member, and a former partner's are refused.
+        // The changes may have come through another member.
         let lacks_changes = state
-            .partnership(&peer.name)
+            .exchange(&peer.name)
             .is_some_and(|row| row.received < newest);
         let oldest = response
             .oldest_queued
@@ -298,6 +300,7 @@ async fn poll_endpoint(
     let mut client = client(peer, endpoint, shared.dial.as_ref()).ok()?;
     let own = Arc::clone(shared.region.state().region()?);
     let is_partner = shared.partners.contains(&peer.name);
+    let has_partners = shared.partners.names().next().is_some();
     let mut cursor = disables::Cursor::default();
 
     let began = Instant::now();
@@ -344,7 +347,7 @@ async fn poll_endpoint(
         let is_current = partners::follow(shared, peer, &response, true).await;
         if is_current {
             cursor.advance(&response);
-            if !disables::is_last_page(&response) && began.elapsed() < MAJORITY_WAIT_MAX {
+            if !disables::is_last_page(&response) {
                 continue;
             }
         }
@@ -353,7 +356,12 @@ async fn poll_endpoint(
         let knows_resolutions = response.newest_resolution <= before.newest_resolution_number();
         let has_backlog = backlog.update(&before, peer, &response);
         if has_backlog && knows_resolutions {
-            if backlog.changed_at.elapsed() >= MAJORITY_WAIT_MAX {
+            let standstill_max = if has_partners {
+                MAJORITY_WAIT_MAX
+            } else {
+                CATCH_UP_MAX
+            };
+            if backlog.changed_at.elapsed() >= standstill_max {
                 return Some(Answer::Incomplete);
             }
         } else {
@@ -364,7 +372,7 @@ async fn poll_endpoint(
 
             if began.elapsed() >= wait_max {
                 tracing::warn!(peer = %peer.name, "serving before all changes of this peer have arrived");
-                let has_parcels = before.exchanges_parcels() && before.partnership(&peer.name).is_some();
+                let has_parcels = before.exchanges_parcels() && before.exchange(&peer.name).is_some();
                 let has_revocations = is_current && knows_resolutions && (has_parcels || !is_partner);
                 return Some(if has_revocations {
                     Answer::Complete

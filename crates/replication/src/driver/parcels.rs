@@ -1,15 +1,17 @@
-//! Gets each change that a stand-in partner must not miss to that partner, or else to a majority of the council.
+//! Gets each change that another site must not miss to that site, or else to a majority of the council.
 //! [`kms_domain::model::parcels`] describes the queue and the parcels.
 
 mod collecting;
+mod key_records;
 pub(crate) mod packing;
 mod sending;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::feature_level::PARCELS_LEVEL;
-use kms_domain::model::parcels::SetPartners;
+use kms_domain::model::parcels::SetRecipients;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, State};
@@ -19,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use super::council::propose;
 use super::{Handle, Shared};
 pub(crate) use collecting::{apply_parcels, collect_before_adopting};
+pub(crate) use key_records::{compare_records, uncompared_partner};
 
 /// How long the changes for a partner that responds may fail to arrive before status reports it.
 const UNSHARED_MAX: Duration = Duration::from_secs(15);
@@ -26,16 +29,18 @@ const UNSHARED_MAX: Duration = Duration::from_secs(15);
 /// Runs the leader's tasks. Never returns.
 pub(super) async fn maintain(shared: Arc<Shared>) {
     let mut tasks = JoinSet::new();
-    for partner in shared.partners.names() {
-        tasks.spawn(sending::deliver(Arc::clone(&shared), partner.clone()));
-        tasks.spawn(sending::leave(Arc::clone(&shared), partner.clone()));
-    }
     tasks.spawn(collecting::maintain(Arc::clone(&shared)));
+    let mut running = BTreeSet::new();
 
     loop {
         sleep(shared.limits.poll_interval / 5).await;
-        if let Some(state) = leading_state(&shared) {
-            update_partners(&shared, &state).await;
+        let Some(state) = leading_state(&shared) else {
+            continue;
+        };
+
+        update_recipients(&shared, &state).await;
+        for site in state.sites().filter(|site| running.insert(site.name.clone())) {
+            tasks.spawn(sending::run(Arc::clone(&shared), site.name.clone()));
         }
     }
 }
@@ -45,45 +50,47 @@ fn leading_state(shared: &Shared) -> Option<Arc<State>> {
     Some(shared.region.state()).filter(|state| shared.region.leads() && state.exchanges_parcels())
 }
 
-/// Queues changes for the configured partners, from the moment at which each is known to accept parcels.
-async fn update_partners(shared: &Shared, state: &State) {
-    let was_partner = |peer: &PeerRegion| state.partnerships().any(|row| row.partner == peer.name);
-    let partners: Vec<RegionName> = state
+/// Queues changes for each site, from the moment at which it is known to accept parcels.
+async fn update_recipients(shared: &Shared, state: &State) {
+    let was_recipient = |peer: &PeerRegion| state.exchanges().any(|row| row.peer == peer.name);
+    let sites: Vec<RegionName> = state
         .sites()
-        .filter(|peer| shared.partners.contains(&peer.name))
-        .filter(|peer| was_partner(peer) || shared.levels.of(peer) >= Some(PARCELS_LEVEL))
+        .filter(|peer| was_recipient(peer) || shared.levels.of(peer) >= Some(PARCELS_LEVEL))
         .map(|peer| peer.name.clone())
         .collect();
 
-    let is_current = partners.len() == state.partnerships().count()
-        && partners
-            .iter()
-            .all(|partner| state.partnership(partner).is_some());
-    if is_current {
+    let is_partner = |site: &RegionName| shared.partners.contains(site);
+    let is_current = |site| {
+        state
+            .exchange(site)
+            .is_some_and(|row| row.is_partner == is_partner(site))
+    };
+    if sites.len() == state.exchanges().count() && sites.iter().all(is_current) {
         return;
     }
 
-    let command = Command::SetPartners(SetPartners { partners });
+    let partners = sites.iter().filter(|site| is_partner(site)).cloned().collect();
+    let command = Command::SetRecipients(SetRecipients { sites, partners });
     if let Err(error) = propose(shared, command, Instant::now() + shared.limits.region_timeout).await {
-        tracing::warn!(%error, "failed to record the stand-in partners; will retry");
+        tracing::warn!(%error, "failed to record the recipients of parcels; will retry");
         sleep(shared.limits.poll_interval).await;
     }
 }
 
-/// The members other than `partner` that can hold its parcels, as far as this node knows.
+/// The members other than `site` that can hold its parcels, as far as this node knows.
 fn holders<'a>(
     shared: &'a Shared,
     state: &'a State,
-    partner: &'a RegionName,
+    site: &'a RegionName,
 ) -> impl Iterator<Item = &'a Arc<PeerRegion>> {
     state.other_members().filter(move |peer| {
         let is_too_old = shared.levels.of(peer).is_some_and(|level| level < PARCELS_LEVEL);
-        peer.name != *partner && !is_too_old && shared.may_reach(&peer.name)
+        peer.name != *site && !is_too_old && shared.may_reach(&peer.name)
     })
 }
 
 impl Handle {
-    /// Waits briefly until each partner, or else a majority of the council, has the changes of the log entry at
+    /// Waits briefly until each site, or else a majority of the council, has the changes of the log entry at
     /// `log_index`. They may be revocations, so the call succeeds in any case.
     pub async fn await_majority(&self, log_index: u64, deadline: Instant) {
         let shared = &self.shared;
@@ -92,19 +99,19 @@ impl Handle {
             return;
         }
 
-        let is_possible = |partner: &RegionName| {
-            shared.may_reach(partner) || state.is_majority_with(holders(shared, &state, partner).count())
+        let is_possible = |site: &RegionName| {
+            shared.may_reach(site) || state.is_majority_with(holders(shared, &state, site).count())
         };
         let awaited: Vec<(RegionName, u64)> = state
-            .partnerships()
-            .filter(|row| row.newest_index >= log_index && is_possible(&row.partner))
-            .map(|row| (row.partner.clone(), row.newest))
+            .exchanges()
+            .filter(|row| row.newest_index >= log_index && is_possible(&row.peer))
+            .map(|row| (row.peer.clone(), row.newest))
             .collect();
 
         let is_shared = |state: &State| {
-            awaited.iter().all(|(partner, newest)| {
+            awaited.iter().all(|(site, newest)| {
                 state
-                    .oldest_unshared_change(partner)
+                    .oldest_unshared_change(site)
                     .is_none_or(|oldest| oldest > *newest)
             })
         };

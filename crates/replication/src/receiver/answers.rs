@@ -1,13 +1,23 @@
 //! Answers the questions that need only a look at the state.
 
-use kms_domain::State;
+use std::sync::Arc;
+
 use kms_domain::model::key::KeyName;
-use kms_domain::vocabulary::MaterialId;
+use kms_domain::vocabulary::{MaterialId, RegionName};
+use kms_domain::{Row, State};
 use kms_proto::internal::replication::v1 as pb;
+use kms_raft::encode_row;
+use prost::Message;
 use tonic::Status;
 
 use crate::driver::peer_aliases::{ALIASES_PER_PAGE, decode_alias};
 use crate::key_name::{decode_key_name, encode_key_name};
+
+/// The size at which a page of records is full, in bytes. With one more key and all its grants it still fits in a response.
+const RECORD_PAGE_BYTES: usize = 1 << 20;
+
+/// The most records that one page examines.
+const EXAMINED_RECORDS_MAX: usize = 20_000;
 
 pub(crate) fn aliases(state: &State, request: &pb::ListAliasesRequest) -> pb::ListAliasesResponse {
     let after = request.after.as_ref().and_then(decode_alias);
@@ -23,6 +33,35 @@ pub(crate) fn aliases(state: &State, request: &pb::ListAliasesRequest) -> pb::Li
         })
         .collect();
     pb::ListAliasesResponse { aliases }
+}
+
+/// Returns the next records of `partner`'s keys that are newer than its restored state.
+pub(crate) fn key_records(
+    state: &State,
+    partner: &RegionName,
+    request: &pb::ListKeyRecordsRequest,
+) -> pb::ListKeyRecordsResponse {
+    let mut page = pb::ListKeyRecordsResponse::default();
+    let mut page_bytes = 0;
+
+    let rows = state.peer_keys_after(partner, decode_key_name(request.after.as_ref()));
+    for (examined, row) in (1..).zip(rows) {
+        if row.as_of > request.known {
+            let grants = state.peer_grants(partner, row.key);
+            let record = pb::KeyRecord {
+                row: encode_row(&Row::PeerKey(Arc::clone(row))),
+                grants: grants.map(|grant| grant.id.0.to_vec()).collect(),
+            };
+            page_bytes += record.encoded_len();
+            page.records.push(record);
+        }
+
+        if page_bytes >= RECORD_PAGE_BYTES || examined == EXAMINED_RECORDS_MAX {
+            page.next = Some(encode_key_name(&row.key));
+            break;
+        }
+    }
+    page
 }
 
 pub(crate) fn revocation_lists(

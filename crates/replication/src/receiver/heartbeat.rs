@@ -96,9 +96,7 @@ impl Receiver {
     /// Returns the part of a response that every paired region gets.
     fn describe_region(&self, caller: &Caller, region: &Region, position: LogPosition) -> pb::GreetResponse {
         let Caller { state, peer, .. } = caller;
-        let partnership = state
-            .partnership(&peer.name)
-            .filter(|_| state.exchanges_parcels());
+        let exchange = state.exchange(&peer.name).filter(|_| state.exchanges_parcels());
         pb::GreetResponse {
             responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),
@@ -120,10 +118,10 @@ impl Receiver {
                 .unwrap_or_default(),
             pending_records: Some(state.pending_record_count(&peer.name) as u64),
             held_parcels: state.held_parcel_size(&peer.name).0 as u64,
-            oldest_queued: partnership
+            oldest_queued: exchange
                 .and_then(|_| state.queued_changes(&peer.name, 0).next())
                 .map(|change| change.number),
-            newest_queued: partnership.map_or(0, |row| row.newest),
+            newest_queued: exchange.map_or(0, |row| row.newest),
             has_former_blocks: state.former_blocks_of(peer).next().is_some(),
             position: Some(position.signed(region, self.key_ring.as_ref())),
             is_rolled_back: knows_of_own_rollback(state),

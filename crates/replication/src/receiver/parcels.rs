@@ -1,4 +1,4 @@
-//! Applies a partner's parcel, or holds one for another site and hands it over.
+//! Applies a parcel, or holds one for another site and hands it over.
 
 use std::sync::Arc;
 
@@ -23,15 +23,20 @@ impl Receiver {
     ) -> Result<pb::ParcelResponse, Status> {
         let parcel = parcel_of(admitted, request)?;
         let driver = self.driver.as_ref();
-        let driver = driver.ok_or_else(|| Status::unimplemented("this node has no partners"))?;
+        let driver = driver.ok_or_else(|| Status::unimplemented("this node does not replicate"))?;
 
-        Box::pin(apply_parcels(
+        let is_complete = Box::pin(apply_parcels(
             &driver.shared,
             &admitted.caller.peer.name,
             vec![parcel],
         ))
         .await
         .map_err(|error| Status::unavailable(error.to_string()))?;
+
+        // The sender keeps the changes until both regions list each other.
+        if !is_complete {
+            return Err(Status::permission_denied("the caller is not a stand-in partner"));
+        }
         Ok(pb::ParcelResponse::default())
     }
 
@@ -41,14 +46,10 @@ impl Receiver {
         request: &pb::ParcelRequest,
     ) -> Result<pb::ParcelResponse, Status> {
         let parcel = Arc::unwrap_or_clone(parcel_of(admitted, request)?);
-        match self
-            .apply(admitted, Command::HoldParcel(Box::new(parcel)))
+        self.apply(admitted, Command::HoldParcel(Box::new(parcel)))
             .await?
-        {
-            Ok(_) => Ok(pb::ParcelResponse::default()),
-            Err(KmsError::LimitExceeded(_)) => Ok(pb::ParcelResponse { is_full: true }),
-            Err(refusal) => Err(Status::failed_precondition(refusal.to_string())),
-        }
+            .map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
+        Ok(pb::ParcelResponse::default())
     }
 
     /// Drops the parcels that the caller has applied, and returns the next ones of one sender.

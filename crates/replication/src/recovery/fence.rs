@@ -3,9 +3,10 @@
 use kms_domain::model::command::LiftFence;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, State};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::driver::council::propose;
+use crate::driver::parcels::{compare_records, uncompared_partner};
 use crate::driver::{Handle, HeartbeatResponse, Shared};
 
 /// Lifts this region's fence if it waits for nothing else and every peer has sent all its pending records.
@@ -16,6 +17,16 @@ pub(super) async fn lift_fence(shared: &Shared, state: &State) {
     if state.fence_reason().is_some() || !unfinished_peers(shared, state).is_empty() {
         return;
     }
+
+    // The comparison may list revocations that hold the fence, so the next round starts again.
+    if let Some(partner) = uncompared_partner(shared, state) {
+        if let Err(error) = Box::pin(compare_records(shared, state, partner)).await {
+            tracing::warn!(partner = %partner.name, %error, "failed to fetch the partner's records of this region's keys");
+            sleep(shared.limits.heartbeat_timeout).await;
+        }
+        return;
+    }
+
     let deadline = Instant::now() + shared.limits.region_timeout;
     let command = Command::LiftFence(LiftFence { alone: false });
     match propose(shared, command, deadline).await {

@@ -193,6 +193,7 @@ impl World {
                 is_admitted(receiver.list_aliases(self.empty()).await),
                 self.answers_in_heartbeat(pb::ListAliasesRequest::default()).await,
             ],
+            "`ListKeyRecords`" => vec![is_admitted(receiver.list_key_records(self.empty()).await)],
             "`FindKnownKeys`" => {
                 let question = pb::FindKnownKeysRequest {
                     keys: vec![key],

@@ -3,10 +3,12 @@
 use super::contents::Origin;
 use kms_domain::State;
 use kms_domain::model::lost_revocations::{Decision, Revocation};
+use kms_domain::model::parcels::Exchange;
 use kms_platform::config::Config;
 use kms_raft::Replay;
 use kms_service::audit::{LogEnd, later_revocations};
 use std::fmt::Display;
+use std::sync::Arc;
 
 /// The findings of a restore about the time after its state.
 #[derive(Default)]
@@ -15,6 +17,8 @@ pub(super) struct LaterChanges {
     examined: Option<LogEnd>,
     /// The revocations that only that state has.
     found: Vec<Revocation>,
+    /// That state's exchanges of parcels.
+    pub(super) exchanges: Vec<Arc<Exchange>>,
     /// An item for each part of the backup store that could not be examined.
     gaps: Vec<Revocation>,
     /// Whether the backup store has files of the restored incarnation.
@@ -29,6 +33,7 @@ impl LaterChanges {
         if self.examined_index() < Some(later.last.index) {
             self.examined = Some(end_of(later));
             self.found = restored.revocations_until(&later.state);
+            self.exchanges = later.state.exchanges().cloned().collect();
         }
     }
 

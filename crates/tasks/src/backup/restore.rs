@@ -62,6 +62,7 @@ pub async fn restore(
         mut settled,
         later,
     } = contents;
+    let examined = later.exchanges.clone();
     let lost_revocations = later.finish(config, &replay, &origin).await;
     let mut state = replay.state;
     let log_index = replay.last.index;
@@ -94,6 +95,7 @@ pub async fn restore(
     let mut state = state
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
+    state.skip_examined_changes(examined);
     state.store_lost_revocations(lost_revocations);
     let applied = apply_accepted_revocations(&mut state, log_index, now);
 

@@ -1,14 +1,18 @@
 //! A revocation reaches a majority before its call returns, and a site that has been away asks a majority.
 
+mod long_outage;
+mod restored;
+
 use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, grants, on};
 use anyhow::{Context, ensure};
-use kms_domain::vocabulary::KmipOperation::{Activate, Destroy, GetAttributes, ReKey};
+use kms_domain::vocabulary::KmipOperation::{Activate, Destroy, GetAttributes, ReKey, Revoke};
 use kms_harness::aws_client::{AwsClient, Credentials, signer};
 use kms_harness::calls::{SETTLED, iam, new_user, reported};
 use kms_harness::cluster::ACCOUNT;
-use kms_harness::failover::{LOST, SUCCESSOR};
+use kms_harness::failover::{LOST, SUCCESSOR, make_witness};
 use kms_harness::kmip;
 use kms_harness::names::NodeName;
+use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_kmip::requests::{self, name, register_key};
 use kms_kmip::tag;
@@ -21,6 +25,9 @@ const DISABLED: &str = "DisabledException";
 /// A stand-in replaces the errors that depend on a key with this one, and a starting site sends it too.
 const RETRYABLE: &str = "DependencyTimeoutException";
 const UNKNOWN: &str = "UnrecognizedClientException";
+
+/// The code of that reason in a KMIP Revoke.
+const KEY_COMPROMISE: u32 = 2;
 
 /// A site that reaches no other member starts after 30 seconds.
 const ALONE_WITHIN: Duration = Duration::from_secs(120);
@@ -218,6 +225,106 @@ async fn successor_has_the_revocations_that_it_was_down_for() -> anyhow::Result<
     sites.refuses_caller(STAND_IN, &leaver).await?;
     sites.stand_in_refuses(&protected).await?;
     sites.stops_reporting("revocations_unchecked").await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn site_that_is_no_partner_has_the_revocations_that_it_was_down_for() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("no_partners", &[LOST, SUCCESSOR, WITNESS], 1, |_| ()).await?;
+    make_witness(&cluster, WITNESS)?;
+    cluster.bring_up().await?;
+    let sites = Sites::form_council(cluster).await?;
+    let leaver = sites.create_caller("leaver").await?;
+    let later = sites.create_caller("later").await?;
+
+    sites.kill(SUCCESSOR)?;
+    sites.delete_access_key(LOST, "leaver", &leaver)?;
+    sites.kill(LOST)?;
+    sites.launch(SUCCESSOR)?;
+    sites.refuses_caller(PARTNER, &leaver).await?;
+
+    // The same holds for the former home, which returns while its successor is down.
+    sites.promote().await?;
+    sites.refuses_caller(PARTNER, &leaver).await?;
+    until("the successor to manage the user", SETTLED, || async {
+        sites.delete_access_key(SUCCESSOR, "later", &later)
+    })
+    .await?;
+    sites.kill(SUCCESSOR)?;
+    sites.launch(LOST)?;
+    sites.refuses_caller(OWNER, &later).await?;
+    sites.admits(OWNER, &sites.caller).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+/// The balancer needs two seconds to notice that a running site was declared lost, and sends it callers meanwhile.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_site_that_runs_has_its_successors_revocations() -> anyhow::Result<()> {
+    let sites = Sites::start("lost_but_running").await?;
+    let leaver = sites.create_caller("leaver").await?;
+    let promote =
+        format!("-c {SUCCESSOR} disaster promote --lost {LOST} --although-it-answers --reason test --yes");
+    sites.prints(&promote, "").await?;
+    sites.admits(OWNER, &leaver).await?;
+
+    until("the successor to manage the user", SETTLED, || async {
+        sites.delete_access_key(SUCCESSOR, "leaver", &leaver)
+    })
+    .await?;
+    sites.refuses_caller(OWNER, &leaver).await?;
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn returning_site_serves_no_object_that_it_changed_and_its_successor_destroyed() -> anyhow::Result<()> {
+    let sites = Sites::start("destroyed_after_edit").await?;
+    let cluster = &sites.cluster;
+    let files = kmip::add_client(cluster, "orders", "database")?;
+    let connect = async |region| kmip::Client::connect(cluster, &NodeName::new(region, 1), &files).await;
+    let object = until("both sites to store an object", SETTLED, || async {
+        connect(LOST).await?.add(register_key(&[7; 32], &[])).await
+    })
+    .await?;
+    sites.await_delivery(LOST, SUCCESSOR).await?;
+
+    // A compromised key is still served, so that old data can be decrypted.
+    sites.leave_owner_alone()?;
+    let mut client = connect(LOST).await?;
+    let reason = requests::revocation_reason(KEY_COMPROMISE);
+    client.call(requests::on(&object, Revoke, [reason])).await?;
+    client.get(&object).await?;
+    sites.swap_owner_for_others().await?;
+
+    sites.promote().await?;
+    until("the Destroy", SETTLED, || async {
+        connect(SUCCESSOR)
+            .await?
+            .call(requests::on(&object, Destroy, []))
+            .await
+    })
+    .await?;
+    sites.kill(SUCCESSOR)?;
+
+    sites.launch(LOST)?;
+    until("the refusal", SETTLED, || async {
+        let refusal = connect(LOST)
+            .await?
+            .get(&object)
+            .await
+            .expect_err("the key is back");
+        ensure!(format!("{refusal:?}").contains("destroyed"), "{refusal:?}");
+        Ok(())
+    })
+    .await?;
+
+    sites.cluster.bring_up_region(SUCCESSOR).await?;
+    sites.await_delivery(SUCCESSOR, LOST).await?;
+    for region in [LOST, SUCCESSOR] {
+        assert!(connect(region).await?.get(&object).await.is_err(), "{region}");
+    }
     sites.cluster.passed();
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::model::identity::{Block, IdentityId};
 use crate::model::parcels::ChangeKind;
 use crate::model::peer_blocks::PeerBlock;
 use crate::model::rows::{Row, RowKey};
-use crate::multi_region::partner_queue::queue_with;
+use crate::multi_region::parcel_queue::queue_with;
 use crate::rules::region::current_region;
 use crate::vocabulary::{IamKind, Timestamp};
 use crate::{Changes, KmsError, Reply, State};
@@ -82,8 +82,8 @@ pub(crate) fn lift_everywhere(state: &State, of: &IdentityId) -> Outcome {
     let lifted: Vec<Timestamp> = known.map(|block| block.since).collect();
 
     let (reply, mut changes) = lift(state, of)?;
-    for row in state.partnerships().filter(|_| !lifted.is_empty()) {
-        let subject = (&row.partner, ChangeKind::Regional, (*of).into());
+    for partner in state.queued_partners().filter(|_| !lifted.is_empty()) {
+        let subject = (partner, ChangeKind::Regional, (*of).into());
         queue_with(state, &mut changes, subject, |change| {
             change.lifted.extend(&lifted);
             change.lifted.sort_unstable_by(|a, b| b.cmp(a));

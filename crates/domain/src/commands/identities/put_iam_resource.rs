@@ -3,7 +3,7 @@
 //! quotas.
 
 use crate::commands::Outcome;
-use crate::feature_level::{IAM_HOME_LEVEL, KEPT_REVOCATIONS_LEVEL};
+use crate::feature_level::{IAM_HOME_LEVEL, IDENTIFIED_STATUS_LEVEL, KEPT_REVOCATIONS_LEVEL};
 use crate::limits::{
     GROUPS_PER_ACCOUNT_MAX, IAM_ROWS_MAX, POLICIES_PER_ACCOUNT_MAX, PROVIDERS_PER_ACCOUNT_MAX,
     ROLES_PER_ACCOUNT_MAX, USERS_PER_ACCOUNT_MAX,
@@ -14,7 +14,7 @@ use crate::multi_region::identities::home_row::edit_home_row;
 use crate::rules::iam::{check_resource, is_built_in, name_taken};
 use crate::rules::identities::{active_home_account, may_revoke_while_fenced};
 use crate::rules::region::current_region;
-use crate::rules::restrictions::only_removes_access;
+use crate::rules::restrictions::{only_removes_access, policy_denies};
 use crate::vocabulary::{IamId, IamKind};
 use crate::{Changes, KmsError, Reply, State};
 
@@ -71,6 +71,10 @@ pub(crate) fn store(state: &State, requested: &IamResource) -> Outcome {
         revision,
         changed: revision,
         creation_date: held.map_or(requested.creation_date, |held| held.creation_date),
+        had_deny: requested.deleted
+            && requested.kind() == IamKind::Policy
+            && state.has_level(IDENTIFIED_STATUS_LEVEL)
+            && policy_denies(state, &requested.id),
         ..requested.clone()
     };
 

@@ -1,16 +1,15 @@
-//! Applies the settings of keys, the grants and the blocks in a partner's parcel.
+//! Applies the settings of keys, the grants and the blocks in a parcel. Only a stand-in partner sends any.
 
-use super::sending::current_partnership;
+use super::sending::current_exchange;
 use crate::commands::Outcome;
 use crate::limits::{BLOCKS_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
 use crate::model::identity::{Block, IdentityId};
 use crate::model::key::KeyName;
 use crate::model::multi_region::RecordId;
-use crate::model::parcels::{AcceptParcel, ChangeKind, Partnership};
+use crate::model::parcels::{AcceptParcel, ChangeKind, Exchange};
 use crate::model::peer_blocks::PeerBlock;
 use crate::model::peer_keys::{KeyChange, PeerGrant, PeerKey};
 use crate::model::rows::{Row, RowKey};
-use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Reply, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,42 +17,42 @@ use std::sync::Arc;
 /// Applies a parcel, unless this region already has all of its changes.
 pub(crate) fn handle(state: &State, parcel: &AcceptParcel) -> Outcome {
     let from = &parcel.from;
-    let mut partnership = current_partnership(state, from)?;
-    if partnership.incarnation != parcel.incarnation {
+    let mut exchange = current_exchange(state, from)?;
+    if exchange.incarnation != parcel.incarnation {
         return Err(KmsError::RegionNotPaired(from.clone()));
     }
 
     let mut changes = Changes::none();
-    if parcel.through <= partnership.received {
+    if parcel.through <= exchange.received {
         return Ok((Reply::Done, changes));
     }
 
     // After a gap, the missing parcel must still be accepted.
-    if parcel.after <= partnership.received {
-        partnership.received = parcel.through;
-        if parcel.is_complete && !partnership.has_received_all {
-            partnership.has_received_all = true;
-            drop_former_grants(state, &partnership, &mut changes);
+    if parcel.after <= exchange.received {
+        exchange.received = parcel.through;
+        if parcel.is_complete && !exchange.has_received_all {
+            exchange.has_received_all = true;
+            drop_former_grants(state, &exchange, &mut changes);
         }
     }
 
-    store_keys(state, &partnership, parcel, &mut changes);
+    store_keys(state, &exchange, parcel, &mut changes);
     store_blocks(state, parcel, &mut changes);
-    changes.put(Row::Partnership(Arc::new(partnership)));
+    changes.put(Row::Exchange(Arc::new(exchange)));
     Ok((Reply::Done, changes))
 }
 
 /// Removes the grants from before a restore that the partner has not sent again. It may have revoked them since.
-fn drop_former_grants(state: &State, partnership: &Partnership, changes: &mut Changes) {
-    let present = (partnership.incarnation, partnership.own_incarnation);
+fn drop_former_grants(state: &State, exchange: &Exchange, changes: &mut Changes) {
+    let present = (exchange.incarnation, exchange.own_incarnation);
     for row in state.peer_grants.values() {
-        if row.region == partnership.partner && (row.incarnation, row.own_incarnation) != present {
+        if row.region == exchange.peer && (row.incarnation, row.own_incarnation) != present {
             changes.remove(RowKey::PeerGrant(row.region.clone(), row.key, row.id));
         }
     }
 }
 
-fn store_keys(state: &State, partnership: &Partnership, parcel: &AcceptParcel, changes: &mut Changes) {
+fn store_keys(state: &State, exchange: &Exchange, parcel: &AcceptParcel, changes: &mut Changes) {
     let from = &parcel.from;
     for grant in &parcel.grants {
         changes.put(Row::PeerGrant(Arc::new(PeerGrant {
@@ -61,23 +60,30 @@ fn store_keys(state: &State, partnership: &Partnership, parcel: &AcceptParcel, c
             key: grant.key,
             id: grant.id,
             grant: grant.clone(),
-            incarnation: partnership.incarnation,
-            own_incarnation: partnership.own_incarnation,
+            incarnation: exchange.incarnation,
+            own_incarnation: exchange.own_incarnation,
         })));
     }
     for ended in &parcel.ended_grants {
         changes.remove(RowKey::PeerGrant(from.clone(), ended.key, ended.id));
+        if let Some(held) = state.peer_keys.get(&(from.clone(), ended.key)) {
+            changes.put(Row::PeerKey(Arc::new(PeerKey {
+                as_of: parcel.through,
+                ..PeerKey::clone(held)
+            })));
+        }
     }
 
     for settings in &parcel.keys {
         changes.put(Row::PeerKey(Arc::new(PeerKey {
             region: from.clone(),
             change: remaining_change(state, parcel, settings),
+            as_of: parcel.through,
             ..settings.clone()
         })));
     }
     for key in &parcel.deleted_keys {
-        forget_key(state, from, *key, changes);
+        forget_key(state, parcel, *key, changes);
     }
 }
 
@@ -107,7 +113,8 @@ fn remaining_change(state: &State, parcel: &AcceptParcel, settings: &PeerKey) ->
 
 /// Removes what is known of a deleted copy. If this region has the key, it may still list that copy, so the record
 /// stays, and refuses every call.
-fn forget_key(state: &State, from: &RegionName, key: KeyName, changes: &mut Changes) {
+fn forget_key(state: &State, parcel: &AcceptParcel, key: KeyName, changes: &mut Changes) {
+    let from = &parcel.from;
     for grant in state.peer_grants(from, key) {
         changes.remove(RowKey::PeerGrant(from.clone(), key, grant.id));
     }
@@ -115,11 +122,14 @@ fn forget_key(state: &State, from: &RegionName, key: KeyName, changes: &mut Chan
     let Some(own) = state.key(&key) else {
         return changes.remove(RowKey::PeerKey(from.clone(), key));
     };
+    let held = state.peer_keys.get(&(from.clone(), key));
     changes.put(Row::PeerKey(Arc::new(PeerKey {
         enabled: false,
         is_disabled_by_link: false,
         aliases: BTreeSet::new(),
-        ..state.regional_settings(from, own)
+        change: None,
+        as_of: parcel.through,
+        ..held.map_or_else(|| state.regional_settings(from, own), |held| PeerKey::clone(held))
     })));
 }
 

@@ -10,7 +10,7 @@ use crate::model::multi_region::RecordId;
 use crate::model::parcels::ChangeKind;
 use crate::model::peer_keys::{ChangePeerKey, KeyChange, PeerKey};
 use crate::model::rows::Row;
-use crate::multi_region::partner_queue::queue;
+use crate::multi_region::parcel_queue::queue;
 use crate::rules::region::current_region;
 use crate::rules::validation::{check_policy, check_text_bytes};
 use crate::vocabulary::{KeyArn, RegionName};
@@ -69,7 +69,7 @@ fn record_call(state: &State, command: &ChangePeerKey, changes: &mut Changes) ->
     }
 
     let mut change = stored.change.clone().unwrap_or_default();
-    change.known = state.partnership(region).map_or(0, |row| row.received);
+    change.known = state.exchange(region).map_or(0, |row| row.received);
     change.enabled = command.change.enabled.or(change.enabled);
     if command.change.cancels_deletion {
         change.cancels_deletion = true;
@@ -91,11 +91,11 @@ fn record_call(state: &State, command: &ChangePeerKey, changes: &mut Changes) ->
         change: Some(change),
         ..PeerKey::clone(stored)
     })));
-    for row in state.partnerships() {
+    for partner in state.queued_partners() {
         queue(
             state,
             changes,
-            &row.partner,
+            partner,
             ChangeKind::ForLostRegion,
             RecordId::Key(*key),
         );
@@ -124,7 +124,7 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
     let queued = queued.map_or(0, |queued| queued.requested);
 
     // One that was delivered while their parcel was on its way has left the queue, and may concern any key.
-    let delivered = state.partnership(from).map_or(0, |row| row.delivered_request);
+    let delivered = state.exchange(from).map_or(0, |row| row.delivered_request);
     let change = if queued.max(delivered) > change.known {
         change.without_gifts()
     } else {

@@ -5,7 +5,7 @@ use crate::feature_level::KEPT_REVOCATIONS_LEVEL;
 use crate::model::identity::AccountStatus;
 use crate::model::key::Key;
 use crate::model::rows::RowKey;
-use crate::multi_region::partner_queue::end_partnership;
+use crate::multi_region::parcel_queue::end_exchange;
 use crate::vocabulary::RegionName;
 use crate::{Changes, KmsError, Proposal, Reply, State};
 
@@ -32,7 +32,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, peer: &RegionName) -> 
     for row in state.peer_grants.values().filter(|row| row.region == *peer) {
         changes.remove(RowKey::PeerGrant(peer.clone(), row.key, row.id));
     }
-    end_partnership(state, &mut changes, peer);
+    end_exchange(state, &mut changes, peer);
 
     let leaves_keys = state.is_lost(peer) || state.protected_key_regions().any(|(owner, _)| owner == peer);
     let keeps_blocks = leaves_keys && state.has_level(KEPT_REVOCATIONS_LEVEL);

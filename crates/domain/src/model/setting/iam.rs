@@ -22,6 +22,7 @@ impl IamResource {
             default_version: _,
             last_version: _,
             history: _,
+            had_deny: _,
             path,
             name,
             description,

@@ -17,8 +17,8 @@ pub(crate) fn interim_row<M>(state: &State, shipment: &IdentityShipment<M>) -> O
     let region = state.region()?;
     let home = &shipment.from;
     let problem = address_problem(state, region, (home, shipment.from_incarnation), &shipment.to);
-    let is_partner = state.exchanges_parcels() && state.partnership(home).is_some();
-    if !is_partner || shipment.lost_home.is_some() || problem.is_some() {
+    let exchanges_parcels = state.exchanges_parcels() && state.exchange(home).is_some();
+    if !exchanges_parcels || shipment.lost_home.is_some() || problem.is_some() {
         return None;
     }
 

@@ -222,13 +222,13 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     }
 }
 
-/// Whether a stand-in partner has taken over the key from this copy's lost primary.
+/// Whether a site that sends parcels has taken over the key from this copy's lost primary.
 pub(super) fn is_from_successor(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
     let Some(copy) = key.multi_region.as_deref() else {
         return false;
     };
-    let is_partner = state.exchanges_parcels() && state.partnership(view.from).is_some();
-    is_partner
+    state.exchanges_parcels()
+        && state.exchange(view.from).is_some()
         && state.copy_status(copy) == CopyStatus::PrimaryLost
         && view.record.owner() == key.owner()
         && classify_generation(state, view, None).is_none()

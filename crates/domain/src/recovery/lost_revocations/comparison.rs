@@ -10,6 +10,7 @@ use crate::model::lost_revocations::{LostAlias, LostKeyPolicy, LostKeyTag, LostK
 use crate::model::multi_region::{RecordId, Tombstone};
 use crate::model::protection::ProtectedAccount;
 use crate::model::proxy_store::{OfferedKey, ProxyStore};
+use crate::vocabulary::tags::Tags;
 use crate::{Row, State};
 use std::collections::BTreeSet;
 
@@ -38,6 +39,19 @@ impl State {
         found.retain(|revocation| has_peers || revocation.is_outstanding(self));
         found
     }
+}
+
+/// Lists the tags of a restored key that have another value, or none, in `later`.
+pub(super) fn changed_tags<'a>(restored: &'a Key, later: &'a Tags) -> impl Iterator<Item = Revocation> + 'a {
+    let names: BTreeSet<&String> = restored.tags.keys().chain(later.keys()).collect();
+    let tags = names.into_iter().map(|name| LostKeyTag {
+        key: restored.name,
+        name: name.clone(),
+        restored: restored.tags.get(name).cloned(),
+        later: later.get(name).cloned(),
+    });
+    tags.filter(|tag| tag.restored != tag.later)
+        .map(Revocation::KeyTag)
 }
 
 struct Comparison<'a> {
@@ -122,7 +136,7 @@ impl Comparison<'_> {
             | Row::WaitingMaterial(_)
             | Row::Adoption(_)
             | Row::PausedGrants(_)
-            | Row::Partnership(_)
+            | Row::Exchange(_)
             | Row::QueuedChange(_)
             | Row::HeldParcel(_)
             | Row::ReadThrough(_)
@@ -215,16 +229,7 @@ impl Comparison<'_> {
             }));
         }
 
-        let names: BTreeSet<&String> = restored.tags.keys().chain(later.tags.keys()).collect();
-        for name in names {
-            let tag = LostKeyTag {
-                key: later.name,
-                name: name.clone(),
-                restored: restored.tags.get(name).cloned(),
-                later: later.tags.get(name).cloned(),
-            };
-            self.add_if(tag.restored != tag.later, Revocation::KeyTag(tag));
-        }
+        self.found.extend(changed_tags(restored, &later.tags));
     }
 
     fn kmip_object(&mut self, key: KeyName, object: &KmipObject) {

@@ -6,7 +6,7 @@ use kms_domain::Command;
 use kms_domain::messages::{AnyShipment, add_to_parcel, parcel_commands, receive_record, ship_record};
 use kms_domain::model::identity::Block;
 use kms_domain::model::parcels::{
-    AcceptParcel, ChangeKind, HeldParcel, QueueKeys, RecordParcels, ReleaseParcels, SetPartners,
+    AcceptParcel, ChangeKind, HeldParcel, QueueKeys, RecordParcels, ReleaseParcels, SetRecipients,
 };
 use kms_domain::model::peer_blocks::BlockTag;
 use std::rc::Rc;
@@ -31,17 +31,17 @@ impl World {
         }
 
         let state = self.regions[here].state.clone();
-        let partners = Vec::from_iter(state.sites().map(|site| site.name.clone()));
-        let is_current = partners.len() == state.partnerships().count()
-            && partners.iter().all(|name| state.partnership(name).is_some());
+        let peers = Vec::from_iter(state.sites().map(|site| site.name.clone()));
+        let is_current = peers.len() == state.queued_partners().count()
+            && peers.iter().all(|name| state.exchange(name).is_some());
         if !is_current {
-            let partners = partners.clone();
-            self.propose_internally(here, Command::SetPartners(SetPartners { partners }));
+            let (sites, partners) = (peers.clone(), peers.clone());
+            self.propose_internally(here, Command::SetRecipients(SetRecipients { sites, partners }));
         }
 
         self.collect_parcels(here);
-        for partner in &partners {
-            self.send_parcel(here, self.index_of(partner));
+        for peer in &peers {
+            self.send_parcel(here, self.index_of(peer));
         }
     }
 
@@ -86,15 +86,15 @@ impl World {
 
     /// Delivers the queue for `there`, or else leaves its unshared part with a majority.
     fn send_parcel(&mut self, here: usize, there: usize) {
-        let partner = self.regions[there].name.clone();
+        let peer = self.regions[there].name.clone();
         let state = self.regions[here].state.clone();
-        let partnership = state.partnership(&partner).unwrap();
-        let incarnation = partnership.incarnation;
+        let exchange = state.exchange(&peer).unwrap();
+        let incarnation = exchange.incarnation;
 
         let is_reachable = self.can_call(here, there);
-        if is_reachable && !partnership.has_all_keys {
+        if is_reachable && !exchange.has_all_keys {
             let command = QueueKeys {
-                partner: partner.clone(),
+                peer: peer.clone(),
                 incarnation,
                 records: state.regional_records(None).collect(),
                 is_last: true,
@@ -103,7 +103,7 @@ impl World {
         }
 
         let mut record = RecordParcels {
-            partner,
+            peer,
             incarnation,
             through: 0,
             left_under: None,
@@ -113,7 +113,7 @@ impl World {
             && self.apply_parcel(there, &parcel)
         {
             record.through = parcel.through;
-        } else if let Some(parcel) = self.pack(here, there, state.shared_through(partnership))
+        } else if let Some(parcel) = self.pack(here, there, state.shared_through(exchange))
             && self.leave_with_majority(here, there, &parcel)
         {
             (record.through, record.left_under) = (parcel.through, Some(parcel.resolution));

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use kms_domain::model::command::EndGrant;
 use kms_domain::model::identity::IdentityId;
+use kms_domain::model::lost_revocations::{Decision, ListLostRevocations, LostRevocation, Revocation};
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::parcels::{
-    AcceptParcel, ChangeKind, HeldParcel, Partnership, QueueKeys, QueuedChange, RecordParcels,
-    ReleaseParcels, SetPartners, Unblocked,
+    AcceptParcel, ChangeKind, Exchange, HeldParcel, QueueKeys, QueuedChange, RecordParcels, ReleaseParcels,
+    SetRecipients, Unblocked,
 };
 use kms_domain::model::peer_keys::{ChangePeerKey, KeyChange, PeerGrant, PeerKey};
 use kms_domain::vocabulary::Incarnation;
@@ -47,6 +48,7 @@ fn peer_key() -> PeerKey {
         is_disabled_by_link: true,
         change: Some(change()),
         requested: 7,
+        as_of: 9,
     }
 }
 
@@ -64,12 +66,12 @@ fn held_parcel() -> HeldParcel {
 }
 
 pub(super) fn commands() -> Vec<(&'static str, Command)> {
-    let (partner, incarnation, id) = (other_region(), OTHER, grant().id);
+    let (peer, incarnation, id) = (other_region(), OTHER, grant().id);
     let key_change = ChangePeerKey {
         region: region(),
         key: key(),
         change: change(),
-        from: Some(partner.clone()),
+        from: Some(peer.clone()),
     };
     let parcel = AcceptParcel {
         through: 9,
@@ -84,30 +86,42 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
             lifted: vec![NOW],
         }],
         key_changes: vec![key_change.clone()],
-        ..AcceptParcel::new(partner.clone(), incarnation, 4)
+        ..AcceptParcel::new(peer.clone(), incarnation, 4)
     };
     let queue = QueueKeys {
-        partner: partner.clone(),
+        peer: peer.clone(),
         incarnation,
         records: vec![RecordId::Grant(key(), id), RecordId::Key(key())],
         is_last: true,
     };
     let record = RecordParcels {
-        partner: partner.clone(),
+        peer: peer.clone(),
         incarnation,
         through: 9,
         left_under: Some(2),
     };
     let release = ReleaseParcels {
         to: region(),
-        from: partner.clone(),
+        from: peer.clone(),
         parcels: vec![4, 9],
     };
-    let partners = vec![partner];
+    let recipients = SetRecipients {
+        sites: vec![region(), peer.clone()],
+        partners: vec![peer.clone()],
+    };
+    let list = ListLostRevocations {
+        found: vec![LostRevocation {
+            id: 0,
+            revocation: Revocation::Key(key()),
+            decision: Some(Decision::Accepted),
+        }],
+        compared: Some(peer),
+    };
 
     vec![
         ("unblock-everywhere", Command::UnblockEverywhere(account())),
-        ("set-partners", Command::SetPartners(SetPartners { partners })),
+        ("set-recipients", Command::SetRecipients(recipients)),
+        ("list-lost-revocations", Command::ListLostRevocations(list)),
         ("queue-keys", Command::QueueKeys(queue)),
         ("record-parcels", Command::RecordParcels(record)),
         ("hold-parcel", Command::HoldParcel(Box::new(held_parcel()))),
@@ -118,10 +132,11 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
 }
 
 pub(super) fn rows() -> Vec<(&'static str, Row)> {
-    let partnership = Partnership {
-        partner: other_region(),
+    let exchange = Exchange {
+        peer: other_region(),
         incarnation: OTHER,
         own_incarnation: OWN,
+        is_partner: true,
         has_all_keys: true,
         newest: 9,
         newest_index: 4_212,
@@ -133,7 +148,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
         has_received_all: true,
     };
     let queued = QueuedChange {
-        partner: other_region(),
+        peer: other_region(),
         kind: ChangeKind::Regional,
         record: RecordId::Identity(account()),
         number: 9,
@@ -150,7 +165,7 @@ pub(super) fn rows() -> Vec<(&'static str, Row)> {
     };
 
     vec![
-        ("partnership", Row::Partnership(Arc::new(partnership))),
+        ("exchange", Row::Exchange(Arc::new(exchange))),
         ("queued-change", Row::QueuedChange(Arc::new(queued))),
         ("held-parcel", Row::HeldParcel(Arc::new(held_parcel()))),
         ("peer-key", Row::PeerKey(Arc::new(peer_key()))),

@@ -48,20 +48,20 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
     }
 }
 
-/// Applies what the partners that a resolution declares lost have left for this region, which would refuse their
+/// Applies what the sites that a resolution declares lost have left for this region, which would refuse their
 /// records afterwards. The voters take no further parcels from them, so this finds all that a majority has stored.
 pub(crate) async fn collect_before_adopting(shared: &Arc<Shared>, resolution: &Resolution) {
     let state = shared.region.state();
     let lost = &resolution.motion.lost;
     let is_lost_here = state.region().is_some_and(|own| lost.contains(&own.name));
-    let Some(partner) = lost.iter().find(|region| shared.partners.contains(region)) else {
+    let Some(sender) = lost.iter().find(|region| state.exchange(region).is_some()) else {
         return;
     };
     if is_lost_here || !state.exchanges_parcels() {
         return;
     }
 
-    let holders = || holders(shared, &state, partner).filter(|peer| !lost.contains(&peer.name));
+    let holders = || holders(shared, &state, sender).filter(|peer| !lost.contains(&peer.name));
     let collection = async {
         while !collect_from_all(shared, holders()).await {
             sleep(shared.limits.poll_interval).await;
@@ -70,7 +70,9 @@ pub(crate) async fn collect_before_adopting(shared: &Arc<Shared>, resolution: &R
 
     if timeout(COLLECTION_MAX, collection).await.is_err() {
         tracing::warn!("failing over before all changes that the lost site has left have been applied");
-        shared.partners.update(partner, |row| row.is_unchecked = true);
+        for region in lost {
+            shared.partners.update(region, |row| row.is_unchecked = true);
+        }
     }
 }
 
@@ -82,7 +84,7 @@ async fn collect_from_all(shared: &Arc<Shared>, holders: impl Iterator<Item = &A
         collections.spawn(async move {
             let collected = collect(&shared, &holder).await;
             if let Err(error) = &collected {
-                tracing::warn!(peer = %holder.name, %error, "failed to fetch the changes that partners have left there");
+                tracing::warn!(peer = %holder.name, %error, "failed to fetch the changes that other sites have left there");
             }
             collected.is_ok()
         });
@@ -125,20 +127,21 @@ async fn collect(shared: &Arc<Shared>, holder: &PeerRegion) -> Result<(), Replic
         }
 
         apply_parcels(shared, &from, parcels).await?;
-        tracing::info!(partner = %from, peer = %holder.name, "applied changes that the partner had left with a peer");
+        tracing::info!(sender = %from, peer = %holder.name, "applied changes that a site had left with a peer");
         (request.sender, request.applied) = (from.to_string(), applied);
     }
 }
 
-/// Applies parcels of one sender, in order. Skips those that can never be applied.
+/// Applies parcels of one sender, in order. Skips those that can never be applied. Returns `false` if it has left out
+/// changes that only a stand-in partner may send.
 pub(crate) async fn apply_parcels(
     shared: &Arc<Shared>,
     from: &RegionName,
-    parcels: Vec<Arc<HeldParcel>>,
-) -> Result<(), ReplicationError> {
+    mut parcels: Vec<Arc<HeldParcel>>,
+) -> Result<bool, ReplicationError> {
     let state = read(shared).await?;
-    let Some(peer) = state.site(from).filter(|_| shared.partners.contains(from)) else {
-        return Ok(());
+    let Some(peer) = state.site(from) else {
+        return Ok(true);
     };
     if !state.exchanges_parcels()
         || parcels
@@ -150,11 +153,18 @@ pub(crate) async fn apply_parcels(
         ));
     }
 
+    // After an outage, the sender has usually delivered what the other members still hold.
+    let received = state.exchange(from).map_or(0, |row| row.received);
+    parcels.retain(|parcel| parcel.through > received);
+
     let opening = {
         let (shared, state, peer) = (Arc::clone(shared), Arc::clone(&state), Arc::clone(peer));
         move || open_all(&shared, &state, &peer, &parcels)
     };
-    let (shipments, contents) = blocking(opening).await?;
+    let (shipments, mut contents) = blocking(opening).await?;
+    let opened = contents.len();
+    contents.retain(|content| content.is_empty() || shared.partners.contains(from));
+    let is_complete = contents.len() == opened;
 
     // A full disk may refuse a new key, and must not hold back the revocations that follow it.
     let shipped = apply_shipments(shared, peer, shipments).await;
@@ -163,7 +173,7 @@ pub(crate) async fn apply_parcels(
             commit(shared, command).await?;
         }
     }
-    shipped
+    shipped.map(|()| is_complete)
 }
 
 /// Returns the shipments of all parcels, and their other contents.
@@ -178,7 +188,7 @@ fn open_all(
 
     for parcel in parcels {
         let Some(Opened { shipments, mut rest }) = open(shared, state, (&own, peer), parcel)? else {
-            tracing::warn!(partner = %peer.name, "dropping a parcel that was not encrypted between the paired regions");
+            tracing::warn!(sender = %peer.name, "dropping a parcel that was not encrypted between the paired regions");
             continue;
         };
         all_shipments.extend(shipments);

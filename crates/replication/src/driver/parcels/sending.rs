@@ -1,11 +1,12 @@
-//! The leader's two tasks for each partner: one delivers the queued changes, and one leaves those that stay
-//! undelivered with the other members. They are independent, so that a partner that hangs delays no revocation.
+//! The leader's two tasks for each peer: one delivers the queued changes, and one leaves those that stay
+//! undelivered with the other members. They are independent, so that a peer that hangs delays no revocation.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kms_domain::model::multi_region::RecordId;
-use kms_domain::model::parcels::{HeldParcel, Partnership, QueueKeys, RecordParcels};
+use kms_domain::model::parcels::{Exchange, HeldParcel, QueueKeys, RecordParcels};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::{Incarnation, RegionName};
 use kms_domain::{Command, Row, State};
@@ -25,14 +26,17 @@ use crate::frame::Route;
 /// How long a record may wait in the outbox before it is sent in a parcel as well. It may be behind a million others.
 const DELIVER_AFTER: Duration = Duration::from_millis(300);
 
-/// How long a change may wait for a partner that seems to respond. The rest of a call's wait is for the other members.
+/// How long a change may wait for a peer that seems to respond. The rest of a call's wait is for the other members.
 const LEAVE_AFTER: Duration = Duration::from_millis(600);
 
 /// How often a waiting change is examined.
 const WAITING_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The existing keys and grants that are queued together for a new partner.
+/// The existing keys and grants that are queued together for a new peer.
 const KEYS_PER_COMMAND: usize = 512;
+
+/// How many small parcels the other members get before a few large ones replace them.
+const PARCELS_PER_COMPACTION: usize = 1_000;
 
 /// Tracks how long the changes up to some number have been waiting.
 #[derive(Default)]
@@ -40,32 +44,39 @@ struct Waiting(Option<(u64, Instant)>);
 
 impl Waiting {
     /// Returns the least time for which the change `oldest` has been queued.
-    fn time_of(&mut self, oldest: u64, partnership: &Partnership) -> Duration {
+    fn time_of(&mut self, oldest: u64, exchange: &Exchange) -> Duration {
         let known = self.0.filter(|(newest, _)| oldest <= *newest);
-        let (_, since) = *self
-            .0
-            .insert(known.unwrap_or((partnership.newest, Instant::now())));
+        let (_, since) = *self.0.insert(known.unwrap_or((exchange.newest, Instant::now())));
         since.elapsed()
     }
 }
 
-/// Delivers the changes for `partner` while it responds. Never returns.
-pub(super) async fn deliver(shared: Arc<Shared>, partner: RegionName) {
+/// Runs both tasks. Never returns.
+pub(super) async fn run(shared: Arc<Shared>, peer: RegionName) {
+    // An earlier leader may have left any number.
+    let left_parcels = AtomicUsize::new(PARCELS_PER_COMPACTION);
+    tokio::join!(
+        Box::pin(deliver(&shared, &peer, &left_parcels)),
+        Box::pin(leave(&shared, &peer, &left_parcels))
+    );
+}
+
+/// Delivers the changes for `peer` while it responds, and otherwise compacts those that were left. Never returns.
+async fn deliver(shared: &Arc<Shared>, peer: &RegionName, left_parcels: &AtomicUsize) {
     let mut waiting = Waiting::default();
     let mut scanned = None;
     loop {
         let applied = shared.region.applied_index();
         let mut pause = shared.limits.poll_interval;
 
-        if let Some((state, partnership)) = exchange_with(&shared, &partner)
-            && shared.responds(&partner)
-        {
-            let outcome = match state.queued_changes(&partner, 0).next() {
+        if let Some((state, exchange)) = exchange_with(shared, peer) {
+            let outcome = match state.queued_changes(peer, 0).next() {
+                _ if !shared.responds(peer) => compact(shared, &state, &exchange, left_parcels).await,
                 Some(oldest)
-                    if state.has_unshipped_changes(&partner)
-                        || waiting.time_of(oldest.number, &partnership) >= DELIVER_AFTER =>
+                    if state.has_unshipped_changes(peer)
+                        || waiting.time_of(oldest.number, &exchange) >= DELIVER_AFTER =>
                 {
-                    deliver_all(&shared, &state, &partnership).await
+                    deliver_all(shared, &state, &exchange).await
                 }
                 Some(_) => {
                     pause = WAITING_INTERVAL;
@@ -74,57 +85,58 @@ pub(super) async fn deliver(shared: Arc<Shared>, partner: RegionName) {
                 None => Ok(()),
             };
             let outcome = match outcome {
-                Ok(()) if !partnership.has_all_keys => {
-                    queue_keys(&shared, &state, &partnership, &mut scanned).await
+                Ok(()) if exchange.is_partner && !exchange.has_all_keys && shared.responds(peer) => {
+                    queue_keys(shared, &state, &exchange, &mut scanned).await
                 }
                 other => other,
             };
 
             if let Err(error) = outcome {
-                tracing::debug!(%partner, %error, "failed to deliver changes to the partner");
+                tracing::debug!(%peer, %error, "failed to deliver changes to the peer");
                 sleep(shared.limits.poll_interval).await;
             }
         }
-        await_entry_after(&shared, applied, pause).await;
+        await_entry_after(shared, applied, pause).await;
     }
 }
 
-/// Leaves the changes that `partner` does not take with the other members. Never returns.
-pub(super) async fn leave(shared: Arc<Shared>, partner: RegionName) {
+/// Leaves the changes that `peer` does not take with the other members. Never returns.
+async fn leave(shared: &Arc<Shared>, peer: &RegionName, left_parcels: &AtomicUsize) {
     let mut waiting = Waiting::default();
     loop {
         let applied = shared.region.applied_index();
         let mut pause = shared.limits.poll_interval;
 
-        let exchange = exchange_with(&shared, &partner);
-        match exchange.and_then(|(state, row)| Some((state.oldest_unshared_change(&partner)?, state, row))) {
-            None => drop(shared.partners.update(&partner, |row| row.unshared_since = None)),
-            Some((oldest, _, partnership))
-                if shared.responds(&partner) && waiting.time_of(oldest, &partnership) < LEAVE_AFTER =>
+        let exchange = exchange_with(shared, peer);
+        match exchange.and_then(|(state, row)| Some((state.oldest_unshared_change(peer)?, state, row))) {
+            None => drop(shared.partners.update(peer, |row| row.unshared_since = None)),
+            Some((oldest, _, exchange))
+                if shared.responds(peer) && waiting.time_of(oldest, &exchange) < LEAVE_AFTER =>
             {
                 pause = WAITING_INTERVAL;
             }
-            Some((_, state, partnership)) => {
-                let outcome = leave_all(&shared, &state, &partnership).await;
-                shared.partners.update(&partner, |row| {
+            Some((_, state, exchange)) => {
+                let outcome = leave_all(shared, &state, &exchange).await;
+                left_parcels.fetch_add(usize::from(outcome.is_ok()), Ordering::Relaxed);
+                shared.partners.update(peer, |row| {
                     let since = row.unshared_since.unwrap_or_else(Instant::now);
                     row.unshared_since = outcome.is_err().then_some(since);
                 });
 
                 if let Err(error) = outcome {
-                    tracing::debug!(%partner, %error, "failed to leave changes for the partner with a majority");
+                    tracing::debug!(%peer, %error, "failed to leave changes for the peer with a majority");
                     sleep(shared.limits.poll_interval).await;
                 }
             }
         }
-        await_entry_after(&shared, applied, pause).await;
+        await_entry_after(shared, applied, pause).await;
     }
 }
 
-fn exchange_with(shared: &Shared, partner: &RegionName) -> Option<(Arc<State>, Arc<Partnership>)> {
+fn exchange_with(shared: &Shared, peer: &RegionName) -> Option<(Arc<State>, Arc<Exchange>)> {
     let state = leading_state(shared)?;
-    let partnership = Arc::clone(state.partnership(partner)?);
-    Some((state, partnership))
+    let exchange = Arc::clone(state.exchange(peer)?);
+    Some((state, exchange))
 }
 
 /// Waits until the leader has applied another log entry, but for no longer than `pause`.
@@ -138,14 +150,14 @@ async fn await_entry_after(shared: &Shared, applied: u64, pause: Duration) {
     }
 }
 
-/// Queues the next keys and grants that are older than the partnership. `scanned` is the last of them so far.
+/// Queues the next keys and grants that are older than the exchange. `scanned` is the last of them so far.
 async fn queue_keys(
     shared: &Shared,
     state: &Arc<State>,
-    partnership: &Partnership,
+    exchange: &Exchange,
     scanned: &mut Option<(Incarnation, RecordId)>,
 ) -> Result<(), ReplicationError> {
-    let incarnation = partnership.incarnation;
+    let incarnation = exchange.incarnation;
     let after = scanned
         .filter(|(of, _)| *of == incarnation)
         .map(|(_, record)| record);
@@ -160,7 +172,7 @@ async fn queue_keys(
         .map(|record| (incarnation, *record));
 
     let command = QueueKeys {
-        partner: partnership.partner.clone(),
+        peer: exchange.peer.clone(),
         incarnation,
         records,
         is_last,
@@ -170,60 +182,66 @@ async fn queue_keys(
     Ok(())
 }
 
-/// Sends the partner its whole queue. Progress counts only at the end, because a subject that has changed twice
+/// Sends the peer its whole queue. Progress counts only at the end, because a subject that has changed twice
 /// comes with its later number.
 async fn deliver_all(
     shared: &Arc<Shared>,
     state: &Arc<State>,
-    partnership: &Partnership,
+    exchange: &Exchange,
 ) -> Result<(), ReplicationError> {
-    let partner = peer_of(state, partnership)?;
+    let peer = peer_of(state, exchange)?;
     let mut after = 0;
-    while let Some(parcel) = next_parcel(shared, state, &partner, after).await? {
+    while let Some(parcel) = next_parcel(shared, state, &peer, after).await? {
         after = parcel.through;
-        send(shared, &partner, &Arc::new(parcel)).await?;
+        send(shared, &peer, &Arc::new(parcel)).await?;
     }
-    record(shared, partnership, after, None).await
+    record(shared, exchange, after, None).await
 }
 
-/// Leaves the unshared changes with a majority. A full member gets the whole queue again, which replaces the many small
-/// parcels that it has with a few large ones.
+/// Leaves the unshared changes with a majority.
 async fn leave_all(
     shared: &Arc<Shared>,
     state: &Arc<State>,
-    partnership: &Partnership,
+    exchange: &Exchange,
 ) -> Result<(), ReplicationError> {
-    let shared_through = state.shared_through(partnership);
-    let through = match leave_from(shared, state, partnership, shared_through).await {
-        Err(ReplicationError::NoRoom) if shared_through > partnership.delivered => {
-            leave_from(shared, state, partnership, partnership.delivered).await?
-        }
-        outcome => outcome?,
-    };
-    record(
-        shared,
-        partnership,
-        through,
-        Some(state.newest_resolution_number()),
-    )
-    .await
+    let through = leave_from(shared, state, exchange, state.shared_through(exchange)).await?;
+    record(shared, exchange, through, Some(state.newest_resolution_number())).await
+}
+
+/// Leaves the whole queue again once the members have many small parcels, which the new ones replace.
+async fn compact(
+    shared: &Arc<Shared>,
+    state: &Arc<State>,
+    exchange: &Exchange,
+    left_parcels: &AtomicUsize,
+) -> Result<(), ReplicationError> {
+    // A subject that has changed again is missing from the parcel that replaces its first one, so its later one must
+    // have been left before.
+    let is_due = left_parcels.load(Ordering::Relaxed) >= PARCELS_PER_COMPACTION
+        && state.has_left_changes_for(&exchange.peer)
+        && state.oldest_unshared_change(&exchange.peer).is_none();
+    if is_due {
+        left_parcels.store(0, Ordering::Relaxed);
+        leave_from(shared, state, exchange, exchange.delivered).await?;
+    }
+    Ok(())
 }
 
 /// Returns the number of the last change.
 async fn leave_from(
     shared: &Arc<Shared>,
     state: &Arc<State>,
-    partnership: &Partnership,
+    exchange: &Exchange,
     mut after: u64,
 ) -> Result<u64, ReplicationError> {
     let no_majority = || ReplicationError::Call("too few members of the council respond".to_owned());
-    let partner = peer_of(state, partnership)?;
-    let holders: Vec<_> = holders(shared, state, &partner.name).cloned().collect();
+    let peer = peer_of(state, exchange)?;
+    let holders: Vec<_> = holders(shared, state, &peer.name).cloned().collect();
     if !state.is_majority_with(holders.len()) {
         return Err(no_majority());
     }
 
-    while let Some(parcel) = next_parcel(shared, state, &partner, after).await? {
+    while let Some(parcel) = next_parcel(shared, state, &peer, after).await? {
         after = parcel.through;
         let parcel = Arc::new(parcel);
 
@@ -237,8 +255,8 @@ async fn leave_from(
         while !state.is_majority_with(stored) {
             match calls.join_next().await {
                 Some(Ok(Ok(()))) => stored += 1,
-                Some(Ok(Err(error))) if failure != ReplicationError::NoRoom => failure = error,
-                Some(_) => {}
+                Some(Ok(Err(error))) => failure = error,
+                Some(Err(_)) => {}
                 None => return Err(failure),
             }
         }
@@ -246,22 +264,22 @@ async fn leave_from(
     Ok(after)
 }
 
-fn peer_of(state: &State, partnership: &Partnership) -> Result<Arc<PeerRegion>, ReplicationError> {
-    let peer = state.peer(&partnership.partner).cloned();
-    peer.ok_or_else(|| ReplicationError::Dial("the partner is not paired".to_owned()))
+fn peer_of(state: &State, exchange: &Exchange) -> Result<Arc<PeerRegion>, ReplicationError> {
+    let peer = state.peer(&exchange.peer).cloned();
+    peer.ok_or_else(|| ReplicationError::Dial("the peer is not paired".to_owned()))
 }
 
 async fn next_parcel(
     shared: &Arc<Shared>,
     state: &Arc<State>,
-    partner: &Arc<PeerRegion>,
+    peer: &Arc<PeerRegion>,
     after: u64,
 ) -> Result<Option<HeldParcel>, ReplicationError> {
-    if state.queued_changes(&partner.name, after).next().is_none() {
+    if state.queued_changes(&peer.name, after).next().is_none() {
         return Ok(None);
     }
-    let (shared, state, partner) = (Arc::clone(shared), Arc::clone(state), Arc::clone(partner));
-    blocking(move || pack(&shared, &state, &partner, after)).await
+    let (shared, state, peer) = (Arc::clone(shared), Arc::clone(state), Arc::clone(peer));
+    blocking(move || pack(&shared, &state, &peer, after)).await
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -280,30 +298,26 @@ async fn send(shared: &Shared, peer: &PeerRegion, parcel: &Arc<HeldParcel>) -> R
 
     let is_recipient = peer.name == parcel.to;
     let timeout = shared.limits.call_timeout + transfer_time(parcel.bytes.len());
-    let response = Box::pin(call_promptly(shared, peer, timeout, |mut client| async move {
+    Box::pin(call_promptly(shared, peer, timeout, |mut client| async move {
         if is_recipient {
             client.deliver_parcel(request.clone()).await
         } else {
             client.hold_parcel(request.clone()).await
         }
     }))
-    .await?;
-
-    if response.is_full {
-        return Err(ReplicationError::NoRoom);
-    }
-    Ok(())
+    .await
+    .map(drop)
 }
 
 async fn record(
     shared: &Shared,
-    partnership: &Partnership,
+    exchange: &Exchange,
     through: u64,
     left_under: Option<u64>,
 ) -> Result<(), ReplicationError> {
     let command = RecordParcels {
-        partner: partnership.partner.clone(),
-        incarnation: partnership.incarnation,
+        peer: exchange.peer.clone(),
+        incarnation: exchange.incarnation,
         through,
         left_under,
     };

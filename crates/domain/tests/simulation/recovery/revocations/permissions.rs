@@ -414,6 +414,19 @@ impl Fixture {
         user_may(state, self.user, action)
     }
 
+    /// Like [`Fixture::user_may`], for a call that is signed with the user's access key.
+    pub(super) fn access_key_may(&self, state: &State, action: &'static str) -> bool {
+        let id = self.access_key;
+        let principal = state.principal_of(state.access_key(&id).unwrap());
+        let account = Resource::Account(principal.account());
+        is_allowed(
+            state,
+            Caller::AccessKey { principal, id },
+            Action::Iam(action),
+            account,
+        )
+    }
+
     pub(super) fn is_given(&self, state: &State, permission: Permission) -> bool {
         match permission {
             InlineAllow => self.user_may(state, "InlineAllow"),

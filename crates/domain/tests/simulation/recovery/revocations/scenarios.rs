@@ -239,6 +239,70 @@ fn deleted_policy_does_not_lock_out_its_users() {
     assert!(disputes(&world).is_empty());
 }
 
+/// The successor cannot know that the policy is in use. Its text is gone, so only a policy without a Deny can be ignored.
+#[test]
+fn restriction_holds_although_the_successor_deleted_its_policy() {
+    for (effect, is_boundary, is_restricted) in [
+        ("Deny", false, true),
+        ("Allow", true, true),
+        ("Allow", false, false),
+    ] {
+        let (mut world, fixture) = sites();
+        let document = (Setting::Policy, policy(effect, "BaseDeny"));
+        let id = create(&mut world, IamKind::Policy, "new", &[document]);
+        world.converge();
+
+        let (setting, value) = if is_boundary {
+            (Setting::Boundary, Value::Reference(id))
+        } else {
+            (Setting::AttachedPolicy(id), Value::Present)
+        };
+        put(&mut world, 0, fixture.user, &setting, Some(value)).unwrap();
+        fail_over(&mut world);
+        let deleted = world.regions[1].state.iam_resource(&id).unwrap().ended();
+        let command = Command::PutIamResource(Box::new(deleted));
+        world.propose_now(1, command).unwrap();
+
+        recover(&mut world);
+        let action = if is_boundary { "BaseBoundary" } else { "BaseDeny" };
+        for region in &world.regions[..2] {
+            assert_eq!(
+                fixture.user_may(&region.state, action),
+                !is_restricted,
+                "{setting}"
+            );
+        }
+
+        settle_all(&mut world, false);
+        assert_denied(&world, &fixture, &[]);
+    }
+}
+
+#[test]
+fn call_must_be_allowed_with_both_names_of_a_renamed_user() {
+    let (mut world, fixture) = sites();
+    let by_name = r#"{"Statement":{"Effect":"Allow","Action":"iam:ByName","Resource":"*",
+        "Condition":{"StringEquals":{"aws:username":"app"}}}}"#;
+    let by_name = Some(Value::Policy(by_name.into()));
+    put(&mut world, 0, fixture.user, &inline("by-name"), by_name).unwrap();
+    world.converge();
+
+    let name = Some(Value::Text("/former-app".into()));
+    put(&mut world, 0, fixture.user, &Setting::Name, name).unwrap();
+    fail_over(&mut world);
+    assert!(fixture.access_key_may(&world.regions[1].state, "ByName"));
+
+    recover(&mut world);
+    assert_eq!(disputes(&world), ["name"]);
+    for region in &world.regions[..2] {
+        assert!(!fixture.access_key_may(&region.state, "ByName"));
+        assert!(fixture.access_key_may(&region.state, "BaseBystander"));
+    }
+
+    settle_all(&mut world, false);
+    assert!(fixture.access_key_may(&world.regions[0].state, "ByName"));
+}
+
 #[test]
 fn device_of_an_unknown_user_waits_for_an_operator() {
     let (mut world, _) = sites();

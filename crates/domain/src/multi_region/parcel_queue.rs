@@ -1,4 +1,4 @@
-//! Queues the changes that a stand-in partner must not miss. See [`crate::model::parcels`].
+//! Queues the changes that another site must not miss. See [`crate::model::parcels`].
 //!
 //! This compares the rows after every command, so no handler can forget it.
 
@@ -6,17 +6,22 @@ use crate::limits::QUEUED_ADDITIONS_MAX;
 use crate::model::command::CommandAccess;
 use crate::model::key::{ImportTerm, Key, KeyName, Material};
 use crate::model::multi_region::RecordId;
-use crate::model::parcels::{ChangeKind, Partnership, QueuedChange};
+use crate::model::parcels::{ChangeKind, Exchange, QueuedChange};
 use crate::model::rows::{Row, RowKey};
 use crate::vocabulary::RegionName;
 use crate::{Changes, Command, Proposal, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Brings the partners' queues in line with a command's changes.
-pub(crate) fn queue_for_partners(state: &State, log_index: u64, proposal: &Proposal, changes: &mut Changes) {
+/// Brings the peers' queues in line with a command's changes.
+pub(crate) fn queue_for_recipients(
+    state: &State,
+    log_index: u64,
+    proposal: &Proposal,
+    changes: &mut Changes,
+) {
     drop_parcels_of_former_peers(state, changes);
-    if state.partnerships.is_empty() {
+    if state.exchanges.is_empty() {
         return;
     }
 
@@ -38,21 +43,22 @@ pub(crate) fn queue_for_partners(state: &State, log_index: u64, proposal: &Propo
         regional.insert(RecordId::Key(*name));
     }
 
-    for held in state.partnerships() {
-        let partner = &held.partner;
-        for record in &regional {
-            queue_with(state, changes, (partner, ChangeKind::Regional, *record), |row| {
+    for held in state.exchanges() {
+        let peer = &held.peer;
+        for record in regional.iter().filter(|_| held.is_partner) {
+            queue_with(state, changes, (peer, ChangeKind::Regional, *record), |row| {
                 if may_revoke {
                     row.requested = row.number;
                 }
             });
         }
 
-        // In a long outage, additions must not use up the space that the other members have for revocations.
+        // Only a partner needs additions. In a long outage, they must not use up the space that the other members have
+        // for revocations.
         let has_room = command.access() != CommandAccess::Keeps
-            || state.queued_change_count(partner) < QUEUED_ADDITIONS_MAX;
-        for (record, is_due) in changes.outbox_records(partner) {
-            let key = RowKey::QueuedChange(partner.clone(), ChangeKind::Shipped, record);
+            || (held.is_partner && state.queued_change_count(peer) < QUEUED_ADDITIONS_MAX);
+        for (record, is_due) in changes.outbox_records(peer) {
+            let key = RowKey::QueuedChange(peer.clone(), ChangeKind::Shipped, record);
             let is_queued = state.row(&key).is_some();
             // Another site's revocation can replace a range of ended grants with a longer one. A failover replaces
             // the report of deleted material with the key's record.
@@ -61,45 +67,43 @@ pub(crate) fn queue_for_partners(state: &State, log_index: u64, proposal: &Propo
                 || (is_urgent && (has_room || is_queued));
 
             if is_due && is_wanted && changes_row_of(state, changes, record) {
-                queue(state, changes, partner, ChangeKind::Shipped, record);
+                queue(state, changes, peer, ChangeKind::Shipped, record);
             } else if !is_due && is_queued {
                 changes.remove(key);
             }
         }
 
-        if let Some(mut row) =
-            partnership_after(state, changes, partner).filter(|row| row.newest > held.newest)
-        {
+        if let Some(mut row) = exchange_after(state, changes, peer).filter(|row| row.newest > held.newest) {
             row.newest_index = log_index;
-            changes.put(Row::Partnership(Arc::new(row)));
+            changes.put(Row::Exchange(Arc::new(row)));
         }
     }
 }
 
-/// Gives a subject the next number in a partner's queue.
+/// Gives a subject the next number in a peer's queue.
 pub(crate) fn queue(
     state: &State,
     changes: &mut Changes,
-    partner: &RegionName,
+    peer: &RegionName,
     kind: ChangeKind,
     record: RecordId,
 ) {
-    queue_with(state, changes, (partner, kind, record), |_| ());
+    queue_with(state, changes, (peer, kind, record), |_| ());
 }
 
 /// Like [`queue`], and lets the caller complete the row.
 pub(crate) fn queue_with(
     state: &State,
     changes: &mut Changes,
-    (partner, kind, record): (&RegionName, ChangeKind, RecordId),
+    (peer, kind, record): (&RegionName, ChangeKind, RecordId),
     complete: impl FnOnce(&mut QueuedChange),
 ) {
-    let Some(mut partnership) = partnership_after(state, changes, partner) else {
+    let Some(mut exchange) = exchange_after(state, changes, peer) else {
         return;
     };
-    partnership.newest = partnership.newest.saturating_add(1);
+    exchange.newest = exchange.newest.saturating_add(1);
 
-    let key = RowKey::QueuedChange(partner.clone(), kind, record);
+    let key = RowKey::QueuedChange(peer.clone(), kind, record);
     let earlier = changes
         .pending(&key)
         .map_or_else(|| state.row(&key), Option::<&Row>::cloned);
@@ -109,37 +113,33 @@ pub(crate) fn queue_with(
     };
 
     let mut row = QueuedChange {
-        partner: partner.clone(),
+        peer: peer.clone(),
         kind,
         record,
-        number: partnership.newest,
+        number: exchange.newest,
         lifted,
         requested,
     };
     complete(&mut row);
     changes.put(Row::QueuedChange(Arc::new(row)));
-    changes.put(Row::Partnership(Arc::new(partnership)));
+    changes.put(Row::Exchange(Arc::new(exchange)));
 }
 
 /// The row as it will be after the pending changes.
-pub(crate) fn partnership_after(
-    state: &State,
-    changes: &Changes,
-    partner: &RegionName,
-) -> Option<Partnership> {
-    match changes.pending(&RowKey::Partnership(partner.clone())) {
-        Some(Some(Row::Partnership(row))) => Some(Partnership::clone(row)),
+pub(crate) fn exchange_after(state: &State, changes: &Changes, peer: &RegionName) -> Option<Exchange> {
+    match changes.pending(&RowKey::Exchange(peer.clone())) {
+        Some(Some(Row::Exchange(row))) => Some(Exchange::clone(row)),
         Some(_) => None,
-        None => state.partnerships.get(partner).map(|row| Partnership::clone(row)),
+        None => state.exchanges.get(peer).map(|row| Exchange::clone(row)),
     }
 }
 
-/// Removes a partner's queue, and stops filling it.
-pub(crate) fn end_partnership(state: &State, changes: &mut Changes, partner: &RegionName) {
-    for row in state.queued_changes(partner, 0) {
-        changes.remove(RowKey::QueuedChange(partner.clone(), row.kind, row.record));
+/// Removes a peer's queue, and stops filling it.
+pub(crate) fn end_exchange(state: &State, changes: &mut Changes, peer: &RegionName) {
+    for row in state.queued_changes(peer, 0) {
+        changes.remove(RowKey::QueuedChange(peer.clone(), row.kind, row.record));
     }
-    changes.remove(RowKey::Partnership(partner.clone()));
+    changes.remove(RowKey::Exchange(peer.clone()));
 }
 
 /// Whether the command writes a protected key whose imported material was deleted.
