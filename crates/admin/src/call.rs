@@ -5,8 +5,10 @@ use kms_authz::{Action, Authorized};
 use kms_domain::{Command, State};
 use kms_platform::errors::OperationError;
 use kms_platform::identity::Role;
+use kms_platform::tls::MissedLists;
 use kms_raft::View;
 use kms_service::authorization::Authorizer;
+use kms_service::await_revocation_lists;
 use kms_service::change::{
     AppliedChange, AuthorizedChange, ChangeRequest, commit_change, request_key, unique_request_key,
 };
@@ -15,7 +17,7 @@ use prost::Message;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The timeout for a step that needs a quorum.
 pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,6 +44,7 @@ pub(crate) struct AdminCall {
     pub(crate) role: Role,
     /// Present if the client repeats the call after [`OperationError::in_progress`]. The repetitions share it.
     pub(crate) progress_token: Option<String>,
+    missed_lists: Option<MissedLists>,
 }
 
 impl AdminCall {
@@ -53,6 +56,7 @@ impl AdminCall {
         call: Arc<Call<OperatorCall>>,
         role: Role,
         progress_token: Option<String>,
+        missed_lists: Option<MissedLists>,
     ) -> Result<Self, OperationError> {
         Authorizer::new(&call, &parts.raft.view().state).region()?;
         Ok(Self {
@@ -61,6 +65,7 @@ impl AdminCall {
             call,
             role,
             progress_token,
+            missed_lists,
         })
     }
 
@@ -72,7 +77,20 @@ impl AdminCall {
 
     /// Returns a linearizable view of the region's state.
     pub(crate) async fn view(&self) -> Result<Arc<View>, OperationError> {
-        Ok(self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?)
+        let view = self.raft.read(Instant::now() + QUORUM_TIMEOUT).await?;
+        let lists = await_revocation_lists(&self.tls, self.missed_lists, true);
+        timeout(QUORUM_TIMEOUT, lists)
+            .await
+            .map_err(|_| OperationError::deadline_exceeded())??;
+        Ok(view)
+    }
+
+    /// A node without a quorum admits an operator whose certificate may be revoked. It finds out once it has one.
+    async fn check_certificate(&self) -> Result<(), OperationError> {
+        if self.missed_lists.is_some() && self.raft.view().state.region().is_some() {
+            Box::pin(self.view()).await?;
+        }
+        Ok(())
     }
 
     /// Runs `work`, which examines many rows, as a [scan](Service::scan) of a linearizable view.
@@ -91,6 +109,7 @@ impl AdminCall {
         parameters: &impl Message,
         decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<Authorized>, OperationError> {
+        self.check_certificate().await?;
         let change = ChangeRequest {
             call: &*self.call,
             request: request_key(&self.call, parameters),
@@ -111,6 +130,7 @@ impl AdminCall {
         &self,
         decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<Authorized>, OperationError> {
+        self.check_certificate().await?;
         let change = ChangeRequest {
             call: &*self.call,
             request: unique_request_key(&self.call, &()),

@@ -52,10 +52,11 @@ impl Dispatch {
             works_below_floor,
         } = self;
 
+        let missed_lists = parts.tls.missed_lists();
         let ready = if !works_below_floor && let Some(reason) = parts.raft.why_below_floor() {
             Err(OperationError::Unavailable(reason))
         } else {
-            await_revocation_lists(&parts.tls, false).await
+            await_revocation_lists(&parts.tls, missed_lists, false).await
         };
         let request_id = request_id(&headers, &mut request);
         let call = parts.call(name, &operator, request_id, &headers);
@@ -83,7 +84,7 @@ impl Dispatch {
                 request.zeroize_secrets();
                 return Err(refusal.error);
             }
-            let node = AdminCall::begin(parts, shared, call, role, progress_token)?;
+            let node = AdminCall::begin(parts, shared, call, role, progress_token, missed_lists)?;
             request.execute(node).await
         };
         let result = match call {

@@ -3,6 +3,7 @@
 
 use crate::evaluator::evaluate_as;
 use crate::{Decision, Reason, Request, Resource, Verdict};
+use kms_domain::model::key::Key;
 use kms_domain::vocabulary::KeyArn;
 use kms_domain::{Resolved, State};
 use std::sync::Arc;
@@ -21,20 +22,34 @@ pub(crate) fn enforce_addressed_settings(state: &State, request: &Request<'_>, d
             continue;
         };
 
-        let there = Resolved {
-            key: Arc::new(settings.imposed_on(&own.key, &own.arn)),
-            arn: KeyArn {
-                region: addressed.clone(),
-                ..own.arn.clone()
-            },
-            alias: own.alias.clone(),
-        };
-        let request = Request {
-            resources: vec![Resource::Key(there)],
-            ..*request
+        let is_denied_with = |key: Key| {
+            let there = Resolved {
+                key: Arc::new(key),
+                arn: KeyArn {
+                    region: addressed.clone(),
+                    ..own.arn.clone()
+                },
+                alias: own.alias.clone(),
+            };
+            let request = Request {
+                resources: vec![Resource::Key(there)],
+                ..*request
+            };
+            evaluate_as(state, &request, None, Some(&settings)).verdict == Verdict::Deny
         };
 
-        if evaluate_as(state, &request, None, Some(&settings)).verdict == Verdict::Deny {
+        // This region's copy of a linked key has the disputes itself.
+        let key = settings.imposed_on(&own.key, &own.arn);
+        let disputed = settings
+            .disputed_policy
+            .clone()
+            .filter(|_| !settings.is_linked_with(&own.key));
+        let disputed = disputed.map(|policy| Key {
+            policy,
+            ..key.clone()
+        });
+
+        if is_denied_with(key) || disputed.is_some_and(is_denied_with) {
             *reason = Reason::AddressedRegion;
             decision.verdict = Verdict::Deny;
         }

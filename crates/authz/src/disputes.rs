@@ -56,10 +56,17 @@ fn evaluate_as_returned(
 
         // The returning region may know the caller by another name.
         let mut context = request.context.clone();
-        if let Caller::AccessKey { principal, id } = &mut context.caller
-            && let Some(access_key) = view.access_key(id)
-        {
-            *principal = view.principal_of(access_key);
+        match &mut context.caller {
+            Caller::AccessKey { principal, id } if let Some(row) = view.access_key(id) => {
+                *principal = view.principal_of(row);
+            }
+            Caller::KmipClient { principal, user }
+                if let Some(renamed) = view.iam_resource(user).and_then(|row| row.arn().parse().ok()) =>
+            {
+                *principal = renamed;
+            }
+            // The name of a session's user is read from the state.
+            _ => {}
         }
         let request = Request {
             context: &context,

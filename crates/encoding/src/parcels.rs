@@ -19,7 +19,7 @@ messages! {
     HeldParcel => HeldParcelRow { to, from, through, after, to_incarnation, from_incarnation, resolution, bytes };
     PeerKey => PeerKeyRow {
         region, key, enabled, deletion, usable_until, policy, tags, aliases, is_linked, is_disabled_by_link, change,
-        requested, as_of,
+        requested, as_of, disputed_policy,
     };
     PeerGrant => PeerGrantRow { region, key, id, grant, incarnation, own_incarnation };
     KeyChange => KeyChange { enabled, cancels_deletion, policy, replaced_policies, known };

@@ -32,7 +32,7 @@ pub use dial::{NodeDialler, RegionDialler};
 pub use kept_lists::{Revoked, SignedList};
 pub use kms_client::Fingerprint;
 pub use lifetime::CertificateBoundStream;
-pub use listeners::{FirstFetch, ListenerTls};
+pub use listeners::{FirstFetch, ListenerTls, MissedLists};
 pub(crate) use reload::check_loadable;
 pub use reload::{ReloadingTls, check, reload_periodically};
 pub use renewal::{RENEWED_FOLDER, RenewalError};

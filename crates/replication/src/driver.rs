@@ -112,7 +112,7 @@ pub(crate) struct Shared {
     pub(crate) heartbeats: Heartbeats,
     levels: PeerLevels,
     pub(crate) dismissal_reporters: DismissalReporters,
-    partners: Partners,
+    pub(crate) partners: Partners,
     pub(crate) forwarding_clients: Mutex<BTreeMap<RegionName, ForwardingClient>>,
     inquiries: Semaphore,
     kmip_searches: Semaphore,

@@ -3,7 +3,7 @@
 
 use crate::Service;
 use kms_platform::errors::OperationError;
-use kms_platform::tls::{FirstFetch, ListenerTls};
+use kms_platform::tls::{ListenerTls, MissedLists};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -24,17 +24,21 @@ impl Service {
             .store_checked
             .as_ref()
             .is_none_or(|checked| *checked.borrow());
-        let has_lists = *self.tls.first_fetch.borrow() == FirstFetch::Finished;
-        if is_store_checked && has_lists && self.replication.has_caught_up() {
+        let missed = self.tls.missed_lists();
+        if is_store_checked && missed.is_none() && self.replication.has_caught_up() {
             return Ok(());
         }
-        Box::pin(self.await_start(deadline)).await
+        Box::pin(self.await_start(missed, deadline)).await
     }
 
     /// Waits until the node has asked the other regions and its backup store for what it has missed.
-    async fn await_start(&self, deadline: Instant) -> Result<(), OperationError> {
+    async fn await_start(
+        &self,
+        missed: Option<MissedLists>,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
         let checks = async {
-            await_revocation_lists(&self.tls, true).await?;
+            await_revocation_lists(&self.tls, missed, true).await?;
             if let Some(mut checked) = self.store_checked.clone() {
                 drop(checked.wait_for(|is_checked| *is_checked).await);
             }
@@ -57,15 +61,19 @@ impl Service {
 }
 
 /// Waits until a starting node knows which certificates were revoked while it was down. See
-/// [`ListenerTls::await_first_fetch`].
+/// [`ListenerTls::await_lists`].
 ///
 /// # Errors
 /// If the caller's certificate may be among them.
-pub async fn await_revocation_lists(tls: &ListenerTls, needs_quorum: bool) -> Result<(), OperationError> {
-    if tls.await_first_fetch(needs_quorum).await {
-        return Ok(());
+pub async fn await_revocation_lists(
+    tls: &ListenerTls,
+    missed: Option<MissedLists>,
+    needs_quorum: bool,
+) -> Result<(), OperationError> {
+    match missed {
+        Some(missed) if !tls.await_lists(missed, needs_quorum).await => Err(OperationError::Unavailable(
+            "the node received certificate revocations while starting: repeat the call".to_owned(),
+        )),
+        _ => Ok(()),
     }
-    Err(OperationError::Unavailable(
-        "the node received certificate revocations while starting: repeat the call".to_owned(),
-    ))
 }

@@ -176,7 +176,9 @@ async fn follow_peers(raft: Node, replication: kms_replication::Handle, tls: Lis
         if round.is_multiple_of(RECHECK_ROUNDS) || known.len() > LISTS_MAX {
             known.clear();
         }
-        if raft.is_leader() {
+
+        // A node without a quorum has no leader that would fetch them for it.
+        if raft.is_leader() || !raft.has_quorum() {
             fetch_from_peers(&raft, &replication, &tls, &mut known).await;
         }
     }

@@ -10,6 +10,7 @@ use crate::convert::time;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::HeaderMap;
+use kms_domain::feature_level::DECIDED_REVOCATIONS_LEVEL;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_keyring::Keyring;
@@ -41,6 +42,16 @@ pub(crate) fn signer(keyring: &Keyring, state: &State) -> Result<Markers, Operat
     Ok(Markers::new(keyring.root_of(state)?.marker_key()?.expose()))
 }
 
+/// Names the region's certificate revocation lists. An approval covers them, so that it ends when its approver is revoked.
+pub(crate) fn revocations_in_force(state: &State) -> String {
+    // The nodes of the previous release must be able to verify approvals until all are upgraded.
+    let level = state.region().map_or(0, |region| region.feature_level);
+    let lists = state
+        .revocation_lists()
+        .filter(|_| level >= DECIDED_REVOCATIONS_LEVEL);
+    lists.map(|list| URL_SAFE_NO_PAD.encode(list.id)).collect()
+}
+
 /// Whether two certificates name one person. A reader would not tell `alice` from `Alice`.
 pub(crate) fn is_same_person(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other)
@@ -51,6 +62,7 @@ pub(super) struct Tokens {
     signer: Markers,
     region: String,
     incarnation: String,
+    revocations: String,
     subject: String,
 }
 
@@ -70,12 +82,17 @@ impl Tokens {
             signer: signer(keyring, state)?,
             region: region.name.to_string(),
             incarnation: region.incarnation.to_string(),
+            revocations: revocations_in_force(state),
             subject,
         })
     }
 
     fn scope(&self, label: &str) -> String {
-        format!("{label}\n{}\n{}\n{}", self.region, self.incarnation, self.subject)
+        let revocations = if label == APPROVAL { &self.revocations } else { "" };
+        format!(
+            "{label}{revocations}\n{}\n{}\n{}",
+            self.region, self.incarnation, self.subject
+        )
     }
 
     fn sign(&self, label: &str, contents: &str) -> String {
@@ -129,7 +146,7 @@ pub(super) enum NotApproved {
     #[error(" for this request")]
     Missing,
     #[error(
-        " for this request: each approval given so far covers another request or region, or was not copied in full"
+        " for this request: each approval given so far covers another request or region, or was not copied in full. A revocation of any certificate also ends them"
     )]
     OtherSubject,
     #[error(": the given approval was issued to another operator")]

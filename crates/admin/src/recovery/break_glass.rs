@@ -2,7 +2,7 @@
 //!
 //! The first operator's call returns an approval token. The second operator repeats the call with that token.
 
-use crate::access::approval::{APPROVAL_MS, is_same_person, signer};
+use crate::access::approval::{APPROVAL_MS, is_same_person, revocations_in_force, signer};
 use crate::call::AdminCall;
 use crate::council::refuse;
 use kms_domain::State;
@@ -68,7 +68,7 @@ impl AdminCall {
         };
 
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
-        let subject = format!("{newest}/{subject}");
+        let subject = format!("{newest}{}/{subject}", revocations_in_force(state));
         let markers = match signer(&self.keyring, state) {
             Ok(markers) => markers,
             Err(error) => return refuse(error.to_string()),

@@ -73,7 +73,9 @@ impl Command {
 
 fn level_of_row(row: &Row) -> Option<u32> {
     match row {
-        Row::Region(row) if row.restored_copy.is_some() => Some(DECIDED_REVOCATIONS_LEVEL),
+        Row::Region(row) if row.restored_copy.is_some() || row.applies_removals => {
+            Some(DECIDED_REVOCATIONS_LEVEL)
+        }
         Row::LostRevocation(row) => {
             let is_new_kind = matches!(
                 row.revocation,

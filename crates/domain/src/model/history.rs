@@ -118,8 +118,9 @@ impl Edit {
 impl Dispute {
     /// Whether a call must also be allowed with the returned value.
     pub fn is_enforced(&self) -> bool {
-        // A name waits for review, but policies can test it.
-        self.kind != DisputeKind::Waiting || self.setting == Setting::Name
+        // Policies can test these even while they wait for review.
+        let is_tested = matches!(self.setting, Setting::Name | Setting::Tag(_) | Setting::Alias(_));
+        self.kind != DisputeKind::Waiting || is_tested
     }
 }
 

@@ -25,6 +25,8 @@ pub struct PeerKey {
     pub usable_until: Option<Timestamp>,
     /// The key policy, which names the key by its ARN in the partner.
     pub policy: PolicyText,
+    /// A [disputed](super::history::Dispute) policy, which must allow a call too.
+    pub disputed_policy: Option<PolicyText>,
     /// The tags.
     pub tags: Tags,
     /// The aliases.

@@ -138,6 +138,8 @@ pub struct Region {
     /// The restored incarnation that took over the backup store while this one was down, until an operator says that it
     /// was only a copy.
     pub restored_copy: Option<Incarnation>,
+    /// Whether the region was restored from the newest source, so that it applies the plain removals which it finds.
+    pub applies_removals: bool,
     /// For a restored region, the log time of the state from which it was restored.
     pub as_of: Option<Timestamp>,
     /// For a restored region, the time of the restore. Anything created later did not come from the backup.

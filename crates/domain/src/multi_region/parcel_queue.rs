@@ -55,8 +55,11 @@ pub(crate) fn queue_for_recipients(
 
         // Only a partner needs additions. In a long outage, they must not use up the space that the other members have
         // for revocations.
-        let has_room = command.access() != CommandAccess::Keeps
-            || (held.is_partner && state.queued_change_count(peer) < QUEUED_ADDITIONS_MAX);
+        let has_room = match command.access() {
+            CommandAccess::Removes | CommandAccess::Edits => true,
+            CommandAccess::Assists => held.is_partner,
+            CommandAccess::Keeps => held.is_partner && state.queued_change_count(peer) < QUEUED_ADDITIONS_MAX,
+        };
         for (record, is_due) in changes.outbox_records(peer) {
             let key = RowKey::QueuedChange(peer.clone(), ChangeKind::Shipped, record);
             let is_queued = state.row(&key).is_some();
@@ -231,7 +234,10 @@ fn has_same_settings(before: &Key, after: &Key) -> bool {
             key.is_disabled_by_link(),
         )
     };
-    state(before) == state(after) && before.policy == after.policy && before.tags == after.tags
+    state(before) == state(after)
+        && before.policy == after.policy
+        && before.tags == after.tags
+        && before.disputes() == after.disputes()
 }
 
 fn gains_pending_disable(before: &Key, after: &Key) -> bool {

@@ -73,7 +73,13 @@ impl State {
     ) {
         let is_listed = |lost: &Revocation| self.lost_revocations.values().any(|row| row.revocation == *lost);
         let room = LOST_REVOCATIONS_MAX.saturating_sub(self.lost_revocations.len());
-        let new = found.into_iter().filter(|(lost, _)| !is_listed(lost)).take(room);
+        let mut new = Vec::from_iter(found.into_iter().filter(|(lost, _)| !is_listed(lost)));
+
+        // An item that would have held the fence must not be dropped unnoticed.
+        let dropped = new.split_off(room.min(new.len()));
+        if dropped.iter().any(|(_, decision)| decision.is_some()) && !is_listed(&incomplete_list()) {
+            new.push((incomplete_list(), Some(Decision::Undecided)));
+        }
 
         for (id, (revocation, decision)) in (next_id(self)..=u64::MAX).zip(new) {
             changes.put(Row::LostRevocation(Arc::new(LostRevocation {
@@ -111,11 +117,7 @@ impl State {
                 continue;
             }
             if kept.len() == LOST_REVOCATIONS_MAX {
-                let advice = format!(
-                    "Restore a later state, or find the remaining revocations in the audit trail: only the \
-                     first {LOST_REVOCATIONS_MAX} were stored"
-                );
-                kept.push((Revocation::Manual(advice), Some(Decision::Undecided)));
+                kept.push((incomplete_list(), Some(Decision::Undecided)));
                 break;
             }
             kept.push((revocation, decision));
@@ -156,6 +158,14 @@ impl LostRevocation {
             Some(Decision::Accepted) => self.revocation.is_outstanding(state),
         }
     }
+}
+
+/// The item that ends a full list.
+fn incomplete_list() -> Revocation {
+    Revocation::Manual(format!(
+        "Restore a later state, or find the remaining revocations in the audit trail: only the first \
+         {LOST_REVOCATIONS_MAX} were stored"
+    ))
 }
 
 /// Orders revocations so that none prevents a later one. An IAM resource can be deleted only when nothing

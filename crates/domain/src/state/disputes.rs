@@ -93,11 +93,12 @@ impl State {
                     for dispute in disputes {
                         key.set(&dispute.setting, dispute.value.clone());
                         if let Setting::Alias(alias) = &dispute.setting {
-                            view.derived
-                                .aliases_by_key
-                                .entry(*name)
-                                .or_default()
-                                .insert(alias.clone());
+                            let aliases = view.derived.aliases_by_key.entry(*name).or_default();
+                            if dispute.value.is_some() {
+                                aliases.insert(alias.clone());
+                            } else {
+                                aliases.remove(alias);
+                            }
                         }
                     }
                     key.set_history(None);

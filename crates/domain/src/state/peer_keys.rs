@@ -6,6 +6,7 @@ use crate::model::grant::Grant;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::Role;
 use crate::model::peer_keys::{KeyChange, PeerKey};
+use crate::model::setting::Value;
 use crate::vocabulary::{GrantId, KeyArn, KeyOrigin, RegionName, Timestamp};
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -50,6 +51,7 @@ impl PeerKey {
         }
         if let Some(policy) = change.policy.as_ref().filter(|_| change.replaces(&self.policy)) {
             changed.policy = policy.clone();
+            changed.disputed_policy = None;
         }
         changed
     }
@@ -151,6 +153,10 @@ impl State {
             deletion: key.deletion,
             usable_until,
             policy: key.policy.clone(),
+            disputed_policy: key.disputes().iter().find_map(|dispute| match &dispute.value {
+                Some(Value::Policy(policy)) => Some(policy.clone()),
+                _ => None,
+            }),
             tags: key.tags.clone(),
             aliases: self.aliases_of_key(&key.name).cloned().collect(),
             is_linked: key.link_in_force().is_some(),

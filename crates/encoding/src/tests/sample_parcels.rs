@@ -17,7 +17,7 @@ sampled! {
     HeldParcel { to, from, through, after, to_incarnation, from_incarnation, resolution, bytes }
     PeerKey {
         region, key, enabled, deletion, usable_until, policy, tags, aliases, is_linked, is_disabled_by_link,
-        change, requested, as_of
+        change, requested, as_of, disputed_policy
     }
     PeerGrant { region, key, id, grant, incarnation, own_incarnation }
     KeyChange { enabled, cancels_deletion, policy, replaced_policies, known }

@@ -7,6 +7,12 @@ use std::time::Instant;
 use std::time::SystemTime;
 use tokio::sync::watch;
 
+/// Marks a call that has arrived before the node had the revocation lists that it missed.
+#[derive(Debug, Clone, Copy)]
+pub struct MissedLists {
+    revoked_before: usize,
+}
+
 /// How far a starting node is with fetching the revocation lists that it has missed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FirstFetch {
@@ -70,29 +76,31 @@ impl ListenerTls {
         kept
     }
 
+    /// Begins the wait of a call for the lists that a starting node has missed. `None` if the node has them.
+    pub fn missed_lists(&self) -> Option<MissedLists> {
+        let is_finished = *self.first_fetch.borrow() == FirstFetch::Finished;
+        (!is_finished).then(|| MissedLists {
+            revoked_before: self.revoked_count(),
+        })
+    }
+
     /// Waits while a starting node fetches the revocation lists that it missed. Returns `false` if revocations have
-    /// arrived meanwhile, because a caller's certificate was checked against the earlier ones.
+    /// arrived since the wait began, because the caller's certificate was checked against the earlier ones.
     ///
-    /// An operator must be able to repair a quorum, so only a call that `needs_quorum` waits for that too.
-    pub async fn await_first_fetch(&self, needs_quorum: bool) -> bool {
+    /// An operator must be able to repair a quorum, so only a step that `needs_quorum` waits for that too.
+    pub async fn await_lists(&self, missed: MissedLists, needs_quorum: bool) -> bool {
         let may_run = |fetch: &FirstFetch| match fetch {
             FirstFetch::Running => false,
             FirstFetch::AwaitsQuorum => !needs_quorum,
             FirstFetch::Finished => true,
         };
-        if may_run(&self.first_fetch.borrow()) {
-            return true;
-        }
-
-        let count = || -> usize {
-            self.all()
-                .flat_map(|tls| tls.revoked())
-                .map(|revoked| revoked.count)
-                .sum()
-        };
-        let before = count();
         let has_ended = self.first_fetch.subscribe().wait_for(may_run).await.is_ok();
-        has_ended && count() == before
+        has_ended && self.revoked_count() == missed.revoked_before
+    }
+
+    fn revoked_count(&self) -> usize {
+        let revoked = self.all().flat_map(|tls| tls.revoked());
+        revoked.map(|revoked| revoked.count).sum()
     }
 
     /// Records, for the node's status, which lists could not be stored in the region's state.

@@ -290,7 +290,7 @@ impl Backlog {
 }
 
 /// Polls one node until its region has nothing left to send. `None` if the node is unreachable, rejects the
-/// call or has no quorum.
+/// call or has no quorum, or once an operator has unpaired its region.
 async fn poll_endpoint(
     shared: &Shared,
     peer: &PeerRegion,
@@ -314,6 +314,9 @@ async fn poll_endpoint(
     while responded_at.elapsed() < CATCH_UP_MAX {
         // This region's reports make the partner queue records, so they must be finished before it counts those.
         let before = shared.region.state();
+        before
+            .peer(&peer.name)
+            .filter(|pinned| pinned.incarnation == peer.incarnation)?;
         let request = pb::GreetRequest {
             incarnation: own.incarnation.0.to_vec(),
             ..cursor.request(&before, &peer.name)

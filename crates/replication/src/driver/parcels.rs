@@ -40,7 +40,8 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
 
         update_recipients(&shared, &state).await;
         for site in state.sites().filter(|site| running.insert(site.name.clone())) {
-            tasks.spawn(sending::run(Arc::clone(&shared), site.name.clone()));
+            tasks.spawn(sending::deliver(Arc::clone(&shared), site.name.clone()));
+            tasks.spawn(sending::leave(Arc::clone(&shared), site.name.clone()));
         }
     }
 }
@@ -99,8 +100,11 @@ impl Handle {
             return;
         }
 
+        // Without a council, the other peers of a site that is no partner need not be paired with it.
         let is_possible = |site: &RegionName| {
-            shared.may_reach(site) || state.is_majority_with(holders(shared, &state, site).count())
+            let has_holders = state.is_council_member() || shared.partners.contains(site);
+            shared.may_reach(site)
+                || (has_holders && state.is_majority_with(holders(shared, &state, site).count()))
         };
         let awaited: Vec<(RegionName, u64)> = state
             .exchanges()

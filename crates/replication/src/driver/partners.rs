@@ -51,7 +51,7 @@ pub(super) struct Partner {
 }
 
 /// The configured partners, which need not be paired yet.
-pub(super) struct Partners(BTreeMap<RegionName, Mutex<Partner>>);
+pub(crate) struct Partners(BTreeMap<RegionName, Mutex<Partner>>);
 
 impl Partners {
     pub(super) fn load(local: &dyn LocalRegion, names: Vec<RegionName>) -> Self {
@@ -65,7 +65,7 @@ impl Partners {
         Self(partners.collect())
     }
 
-    pub(super) fn contains(&self, region: &RegionName) -> bool {
+    pub(crate) fn contains(&self, region: &RegionName) -> bool {
         self.0.contains_key(region)
     }
 

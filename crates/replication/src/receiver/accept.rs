@@ -264,7 +264,7 @@ pub(crate) async fn apply_shipments(
                 peer: Arc::clone(peer),
                 route: route.clone(),
                 deadline: Instant::now() + shared.limits.region_timeout,
-                is_partner: true,
+                is_partner: shared.partners.contains(&peer.name),
             });
             let state = call.region.read(call.deadline).await?;
 

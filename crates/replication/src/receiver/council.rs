@@ -142,6 +142,9 @@ impl Receiver {
         if let Some(driver) = &self.driver {
             Box::pin(collect_before_adopting(&driver.shared, &resolution)).await;
         }
+
+        // The collection may have outlasted the call.
+        let deadline = deadline.max(Instant::now() + self.limits.region_timeout);
         let proposal = Proposal::internal((self.clock)(), Command::AdoptResolution(Box::new(resolution)));
         let applied = self.region.propose(proposal, deadline).await;
         let applied = applied.map_err(|error| Status::unavailable(error.to_string()))?;

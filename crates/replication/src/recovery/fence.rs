@@ -72,6 +72,11 @@ fn unfinished_peers(shared: &Shared, state: &State) -> Vec<RegionName> {
 impl Handle {
     /// Returns the peers that this restored region is still waiting for before it lifts its fence.
     pub fn awaited_peers(&self) -> Vec<RegionName> {
-        unfinished_peers(&self.shared, &self.shared.region.state())
+        let state = self.shared.region.state();
+        let mut peers = unfinished_peers(&self.shared, &state);
+        let uncompared = uncompared_partner(&self.shared, &state)
+            .filter(|_| peers.is_empty() && state.check_fence().is_err());
+        peers.extend(uncompared.map(|partner| partner.name.clone()));
+        peers
     }
 }

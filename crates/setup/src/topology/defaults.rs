@@ -56,13 +56,16 @@ impl Topology {
             ));
         }
         let has_chosen_backups = self.backup.is_some() || self.declines_backups;
-        let without_store = |site: &&String| !has_chosen_backups && !self.overrides_backup_store(site);
-        if let Some(site) = self.sites().find(without_store) {
+        if let Some(site) = self.site_without_choice(has_chosen_backups, |own| own.contains_key("backup"))? {
             missing.push(format!(
                 "The topology names no backup store, so the keys of {site} would be lost with its disks. {CHOOSE_STORE}"
             ));
         }
-        if let Some(site) = self.site_without_archive_choice()? {
+        let has_archive = |own: &toml::Table| {
+            own.get("audit")
+                .is_some_and(|audit| audit.get("archive").is_some())
+        };
+        if let Some(site) = self.site_without_choice(self.audit.is_some(), has_archive)? {
             missing.push(format!(
                 "The topology names no audit archive, so the audit trail of {site} would be lost with its disks. \
                  {CHOOSE_ARCHIVE}"
@@ -77,16 +80,18 @@ impl Topology {
         Ok(())
     }
 
-    /// An archive may also be among the operator's own settings, such as when each site has another one.
-    fn site_without_archive_choice(&self) -> anyhow::Result<Option<String>> {
-        if self.audit.is_some() {
+    /// A choice may also be among the operator's own settings, such as when each site has another store.
+    fn site_without_choice(
+        &self,
+        is_chosen: bool,
+        has_choice: impl Fn(&toml::Table) -> bool,
+    ) -> anyhow::Result<Option<String>> {
+        if is_chosen {
             return Ok(None);
         }
 
         for node in self.nodes()? {
-            let settings = self.node_overlay(&node)?;
-            let archive = settings.get("audit").and_then(|audit| audit.get("archive"));
-            if archive.is_none() && !self.is_witness(&node.region) {
+            if !has_choice(&self.node_overlay(&node)?) && !self.is_witness(&node.region) {
                 return Ok(Some(node.region));
             }
         }

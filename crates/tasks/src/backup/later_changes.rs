@@ -21,6 +21,8 @@ pub(super) struct LaterChanges {
     pub(super) exchanges: Vec<Arc<Exchange>>,
     /// An item for each part of the backup store that could not be examined.
     gaps: Vec<Revocation>,
+    /// An item for each history of another incarnation that callers may have used since.
+    other_histories: Vec<Revocation>,
     /// Whether the backup store has files of the restored incarnation.
     pub(super) has_own_history: bool,
     /// Whether the operator has chosen the point at which the restore stops.
@@ -55,6 +57,23 @@ impl LaterChanges {
         )));
     }
 
+    /// Records that the store has a readable history whose revocations cannot be listed. An operator must look at those.
+    pub(super) fn add_other_history(&mut self, history: impl Display) {
+        self.other_histories.push(Revocation::Manual(format!(
+            "Look for revocations in the audit trail, because the restore could not check the whole backup \
+             store: {history} belongs to another incarnation"
+        )));
+    }
+
+    /// Whether no newer source is known. Any older state may have been chosen to undo a mistake.
+    pub(super) fn is_newest(&self, config: &Config, restored: &Replay, origin: &Origin) -> bool {
+        // Only a store can show that a file is the newest.
+        let may_be_newest =
+            self.has_own_history || (matches!(origin, Origin::Survivor(_)) && !had_store(config, restored));
+        let is_checked = self.gaps.is_empty() && self.other_histories.is_empty();
+        may_be_newest && is_checked && !self.has_chosen_end && self.examined.is_none()
+    }
+
     /// Returns everything that was found, and adds the calls that only the audit archive has.
     pub(super) async fn finish(
         mut self,
@@ -62,21 +81,12 @@ impl LaterChanges {
         restored: &Replay,
         origin: &Origin,
     ) -> Vec<(Revocation, Option<Decision>)> {
-        let Some(region) = restored.state.region() else {
-            return Vec::new();
-        };
-
-        let had_store =
-            config.backup.is_some() || region.backup_store.is_some() || region.covered_at.is_some();
-        if had_store && !self.has_own_history && self.gaps.is_empty() {
+        let has_reason = !self.gaps.is_empty() || !self.other_histories.is_empty();
+        if had_store(config, restored) && !self.has_own_history && !has_reason {
             self.add_gap("the node's configuration names no store that has the restored incarnation's files");
         }
 
-        // Any older state may have been chosen to undo a mistake. Only a store can show that a file is the newest.
-        let may_be_newest = self.has_own_history || matches!(origin, Origin::Survivor(_));
-        let is_newest =
-            may_be_newest && !self.has_chosen_end && self.examined.is_none() && self.gaps.is_empty();
-
+        let is_newest = self.is_newest(config, restored, origin);
         let end = self.end(restored);
         let archived = later_revocations(config, &restored.state, end, is_newest).await;
 
@@ -85,9 +95,16 @@ impl LaterChanges {
         let found = self
             .found
             .into_iter()
+            .chain(self.other_histories)
             .map(|lost| (lost, Some(Decision::Undecided)));
         gaps.chain(found).chain(archived).collect()
     }
+}
+
+fn had_store(config: &Config, restored: &Replay) -> bool {
+    let region = restored.state.region();
+    config.backup.is_some()
+        || region.is_some_and(|region| region.backup_store.is_some() || region.covered_at.is_some())
 }
 
 fn end_of(replay: &Replay) -> LogEnd {

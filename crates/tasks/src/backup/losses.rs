@@ -235,9 +235,7 @@ async fn compare(
         if has_outlived {
             // The states cannot be compared, because a row that another history lacks may never have existed
             // there.
-            contents
-                .later
-                .add_gap(format_args!("{history} belongs to another incarnation"));
+            contents.later.add_other_history(&history);
         }
 
         let loss = Loss::of(store, history, &contents.keyring, contents.state()).await;

@@ -62,6 +62,7 @@ pub async fn restore(
         mut settled,
         later,
     } = contents;
+    let is_newest = later.is_newest(config, &replay, &origin);
     let examined = later.exchanges.clone();
     let lost_revocations = later.finish(config, &replay, &origin).await;
     let mut state = replay.state;
@@ -95,7 +96,7 @@ pub async fn restore(
     let mut state = state
         .restored_as(&incarnation)
         .ok_or_else(|| ContentsError::Inconsistent("the region was never bootstrapped".to_owned()))?;
-    state.skip_examined_changes(examined);
+    state.prepare_comparison(is_newest, examined);
     state.store_lost_revocations(lost_revocations);
     let applied = apply_accepted_revocations(&mut state, log_index, now);
 

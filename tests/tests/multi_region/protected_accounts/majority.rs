@@ -200,6 +200,50 @@ async fn stand_in_refuses_what_the_addressed_copy_of_a_multi_region_key_refuses(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_policies_hold_if_a_lost_site_and_its_successor_replaced_one() -> anyhow::Result<()> {
+    let sites = Sites::start("both_replaced").await?;
+    let key = sites.create_replicated_key("alias/app").await?;
+    let data_key = json!({"KeyId": key, "KeySpec": "AES_256"});
+    sites.leave_owner_alone()?;
+    disputes::deny(&sites, OWNER, &key, "kms:Encrypt").await?;
+    sites.swap_owner_for_others().await?;
+    sites.promote().await?;
+    disputes::deny(&sites, STAND_IN, &key, "kms:GenerateDataKey").await?;
+
+    sites.launch(LOST)?;
+    let calls = [("Encrypt", encrypt(&key)), ("GenerateDataKey", data_key)];
+    for call in calls.clone() {
+        sites
+            .only_refuses(OWNER, &sites.caller, call, "AccessDeniedException")
+            .await?;
+    }
+    reported(&sites.cluster, "settings_disputed", LOST).await?;
+
+    // The stand-in's record has both too.
+    sites
+        .expect(STAND_IN, "Encrypt", encrypt(&key), RETRYABLE)
+        .await?;
+    sites
+        .only_refuses(STAND_IN, &sites.caller, calls[1].clone(), RETRYABLE)
+        .await?;
+
+    sites.kmsctl(&format!("-c {LOST} disaster discard {key} --yes"))?;
+    for route in [OWNER, STAND_IN] {
+        sites
+            .expect(route, "Encrypt", encrypt(&key), "CiphertextBlob")
+            .await?;
+        assert!(
+            sites
+                .call(route, "GenerateDataKey", calls[1].1.clone())
+                .await
+                .is_err()
+        );
+    }
+    sites.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn successor_has_the_revocations_that_it_was_down_for() -> anyhow::Result<()> {
     let sites = Sites::start("left_at_witness").await?;
     sites.protect(LOST).await?;

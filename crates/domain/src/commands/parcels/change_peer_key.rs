@@ -4,12 +4,14 @@
 use crate::commands::Outcome;
 use crate::limits::REPLACED_POLICIES_MAX;
 use crate::model::error::StateProblem;
+use crate::model::history::{Dispute, DisputeKind};
 use crate::model::key::Key;
 use crate::model::lost_revocations::Revocation;
 use crate::model::multi_region::RecordId;
 use crate::model::parcels::ChangeKind;
 use crate::model::peer_keys::{ChangePeerKey, KeyChange, PeerKey};
 use crate::model::rows::Row;
+use crate::model::setting::{Setting, Value};
 use crate::multi_region::parcel_queue::queue;
 use crate::rules::region::current_region;
 use crate::rules::validation::{check_policy, check_text_bytes};
@@ -144,11 +146,12 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
             policy: policy.clone(),
             ..key.clone()
         };
-        if change.replaces(&own.policy)
-            && own.link_in_force().is_none()
-            && check_text_bytes(&with_policy).is_ok()
-        {
+        if own.link_in_force().is_none() && check_text_bytes(&with_policy).is_ok() {
             key = with_policy;
+            key.close_disputes(&Setting::Policy);
+            if !change.replaces(&own.policy) {
+                dispute_policy(state, own, &mut key);
+            }
         } else {
             let advice = format!(
                 "Check the policy of key {}: callers replaced it both here and at {from} during a failover, and the \
@@ -170,4 +173,22 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
 
     // The partner's record has the whole change, so it needs the result even if nothing has changed here.
     queue(state, changes, from, ChangeKind::Regional, record);
+}
+
+/// Keeps the policy of `own` in force beside that of `key`, whose authors did not know of it.
+fn dispute_policy(state: &State, own: &Key, key: &mut Key) {
+    let Some(region) = state.region() else {
+        return;
+    };
+
+    let mut history = key.version().history;
+    let edit = history.begin_edit(region.incarnation, key.edit_revision());
+    history.disputes.push(Dispute {
+        setting: Setting::Policy,
+        value: Some(Value::Policy(own.policy.clone())),
+        region: region.name.clone(),
+        edit,
+        kind: DisputeKind::Enforced,
+    });
+    key.set_history(Some(history.shared()));
 }

@@ -8,6 +8,7 @@ use crate::model::key::Key;
 use crate::model::lost_revocations::{Decision, LostAlias, LostKeyPolicy, LostRevocation, Revocation};
 use crate::model::parcels::Exchange;
 use crate::model::peer_keys::PeerKey;
+use crate::model::rows::Region;
 use crate::recovery::lost_revocations::comparison::changed_tags;
 use crate::vocabulary::{GrantId, RegionName, Timestamp};
 use crate::{Row, State};
@@ -20,9 +21,16 @@ impl State {
         self.exchanges.get(partner).map_or(0, |row| row.newest)
     }
 
-    /// Records that the restore has already listed the revocations of a later state with these exchanges. An item that
-    /// the operator discards would otherwise return from the partner's record.
-    pub fn skip_examined_changes(&mut self, later: Vec<Arc<Exchange>>) {
+    /// Tells a state that has just been restored how to treat its partners' records. `later` are the exchanges of a later
+    /// state whose revocations the restore has listed: an item that the operator discards must not return from a record.
+    pub fn prepare_comparison(&mut self, is_newest_source: bool, later: Vec<Arc<Exchange>>) {
+        let region = self.region().filter(|_| self.has_parcels());
+        if let Some(mut region) = region.map(|region| Region::clone(region)) {
+            region.applies_removals = is_newest_source;
+            let row = Row::Region(Arc::new(region));
+            self.write_row(row.key(), Some(row));
+        }
+
         for exchange in later {
             if self.site(&exchange.peer).is_some() {
                 let row = Row::Exchange(exchange);
@@ -38,14 +46,17 @@ impl State {
         };
         let key = own.name;
 
-        // A successor's change arrives in a parcel, and overrides what it has replaced.
-        let change = record.change.clone().unwrap_or_default();
+        // Parcels wait for the fence, so the changes that a successor has made to the record count here too.
+        let record = &record
+            .change
+            .as_ref()
+            .map_or_else(|| record.clone(), |change| record.after(change));
         let is_unusable = !record.is_enabled_beside(own)
             || record.deletion.is_some()
             || (record.usable_until == Some(Timestamp(0)) && !own.awaits_import());
 
         let mut found = Vec::new();
-        if is_unusable && change.enabled.is_none() {
+        if is_unusable {
             found.push(Revocation::Key(key));
         }
         for grant in self.grants_after(key, None) {
@@ -62,7 +73,7 @@ impl State {
 
         // A removal may be half of a replacement, so the operator decides about a key that has other changes too.
         let is_plain = settings.is_empty() && grants.iter().all(|id| self.grant(&key, id).is_some());
-        let decision = if is_plain {
+        let decision = if is_plain && self.region().is_some_and(|region| region.applies_removals) {
             Decision::Accepted
         } else {
             Decision::Undecided

@@ -49,6 +49,7 @@ fn peer_key() -> PeerKey {
         change: Some(change()),
         requested: 7,
         as_of: 9,
+        disputed_policy: None,
     }
 }
 

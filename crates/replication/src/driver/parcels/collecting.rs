@@ -13,6 +13,7 @@ use kms_proto::internal::replication::v1 as pb;
 use kms_raft::decode_row;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::{Code, Response};
 
 use super::packing::{Opened, open};
 use super::sending::{blocking, commit};
@@ -105,7 +106,13 @@ async fn collect(shared: &Arc<Shared>, holder: &PeerRegion) -> Result<(), Replic
             shared.limits.call_timeout,
             |client| async move {
                 let mut client = client.max_decoding_message_size(FORWARDED_RESPONSE_BYTES_MAX);
-                client.collect_parcels(sent.clone()).await
+                match client.collect_parcels(sent.clone()).await {
+                    // A member that was restored or rolled back refuses until an operator has acted.
+                    Err(status) if status.code() == Code::FailedPrecondition => {
+                        Ok(Response::new(Default::default()))
+                    }
+                    outcome => outcome,
+                }
             },
         ))
         .await?;
@@ -137,7 +144,7 @@ async fn collect(shared: &Arc<Shared>, holder: &PeerRegion) -> Result<(), Replic
 pub(crate) async fn apply_parcels(
     shared: &Arc<Shared>,
     from: &RegionName,
-    mut parcels: Vec<Arc<HeldParcel>>,
+    parcels: Vec<Arc<HeldParcel>>,
 ) -> Result<bool, ReplicationError> {
     let state = read(shared).await?;
     let Some(peer) = state.site(from) else {
@@ -152,10 +159,6 @@ pub(crate) async fn apply_parcels(
             "it has yet to catch up with the council".to_owned(),
         ));
     }
-
-    // After an outage, the sender has usually delivered what the other members still hold.
-    let received = state.exchange(from).map_or(0, |row| row.received);
-    parcels.retain(|parcel| parcel.through > received);
 
     let opening = {
         let (shared, state, peer) = (Arc::clone(shared), Arc::clone(&state), Arc::clone(peer));

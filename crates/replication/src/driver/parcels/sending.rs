@@ -2,7 +2,6 @@
 //! undelivered with the other members. They are independent, so that a peer that hangs delays no revocation.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kms_domain::model::multi_region::RecordId;
@@ -35,8 +34,11 @@ const WAITING_INTERVAL: Duration = Duration::from_millis(50);
 /// The existing keys and grants that are queued together for a new peer.
 const KEYS_PER_COMMAND: usize = 512;
 
-/// How many small parcels the other members get before a few large ones replace them.
-const PARCELS_PER_COMPACTION: usize = 1_000;
+/// How many bytes of new parcels the other members get before a few large ones replace them.
+const BYTES_PER_COMPACTION: usize = 32 << 20;
+
+/// The least size that a parcel counts for, so that a compaction follows at most 1,024 of them.
+const COUNTED_BYTES_MIN: usize = 32 << 10;
 
 /// Tracks how long the changes up to some number have been waiting.
 #[derive(Default)]
@@ -51,32 +53,23 @@ impl Waiting {
     }
 }
 
-/// Runs both tasks. Never returns.
-pub(super) async fn run(shared: Arc<Shared>, peer: RegionName) {
-    // An earlier leader may have left any number.
-    let left_parcels = AtomicUsize::new(PARCELS_PER_COMPACTION);
-    tokio::join!(
-        Box::pin(deliver(&shared, &peer, &left_parcels)),
-        Box::pin(leave(&shared, &peer, &left_parcels))
-    );
-}
-
-/// Delivers the changes for `peer` while it responds, and otherwise compacts those that were left. Never returns.
-async fn deliver(shared: &Arc<Shared>, peer: &RegionName, left_parcels: &AtomicUsize) {
+/// Delivers the changes for `peer` while it responds. Never returns.
+pub(super) async fn deliver(shared: Arc<Shared>, peer: RegionName) {
     let mut waiting = Waiting::default();
     let mut scanned = None;
     loop {
         let applied = shared.region.applied_index();
         let mut pause = shared.limits.poll_interval;
 
-        if let Some((state, exchange)) = exchange_with(shared, peer) {
-            let outcome = match state.queued_changes(peer, 0).next() {
-                _ if !shared.responds(peer) => compact(shared, &state, &exchange, left_parcels).await,
+        if let Some((state, exchange)) = exchange_with(&shared, &peer)
+            && shared.responds(&peer)
+        {
+            let outcome = match state.queued_changes(&peer, 0).next() {
                 Some(oldest)
-                    if state.has_unshipped_changes(peer)
+                    if state.has_unshipped_changes(&peer)
                         || waiting.time_of(oldest.number, &exchange) >= DELIVER_AFTER =>
                 {
-                    deliver_all(shared, &state, &exchange).await
+                    deliver_all(&shared, &state, &exchange).await
                 }
                 Some(_) => {
                     pause = WAITING_INTERVAL;
@@ -85,8 +78,8 @@ async fn deliver(shared: &Arc<Shared>, peer: &RegionName, left_parcels: &AtomicU
                 None => Ok(()),
             };
             let outcome = match outcome {
-                Ok(()) if exchange.is_partner && !exchange.has_all_keys && shared.responds(peer) => {
-                    queue_keys(shared, &state, &exchange, &mut scanned).await
+                Ok(()) if exchange.is_partner && !exchange.has_all_keys => {
+                    queue_keys(&shared, &state, &exchange, &mut scanned).await
                 }
                 other => other,
             };
@@ -96,40 +89,52 @@ async fn deliver(shared: &Arc<Shared>, peer: &RegionName, left_parcels: &AtomicU
                 sleep(shared.limits.poll_interval).await;
             }
         }
-        await_entry_after(shared, applied, pause).await;
+        await_entry_after(&shared, applied, pause).await;
     }
 }
 
 /// Leaves the changes that `peer` does not take with the other members. Never returns.
-async fn leave(shared: &Arc<Shared>, peer: &RegionName, left_parcels: &AtomicUsize) {
+pub(super) async fn leave(shared: Arc<Shared>, peer: RegionName) {
     let mut waiting = Waiting::default();
+    let mut compaction = JoinSet::new();
+    // An earlier leader may have left any amount.
+    let mut left_bytes = BYTES_PER_COMPACTION;
     loop {
         let applied = shared.region.applied_index();
         let mut pause = shared.limits.poll_interval;
 
-        let exchange = exchange_with(shared, peer);
-        match exchange.and_then(|(state, row)| Some((state.oldest_unshared_change(peer)?, state, row))) {
-            None => drop(shared.partners.update(peer, |row| row.unshared_since = None)),
+        let exchange = exchange_with(&shared, &peer);
+        match exchange.and_then(|(state, row)| Some((state.oldest_unshared_change(&peer)?, state, row))) {
+            None => drop(shared.partners.update(&peer, |row| row.unshared_since = None)),
             Some((oldest, _, exchange))
-                if shared.responds(peer) && waiting.time_of(oldest, &exchange) < LEAVE_AFTER =>
+                if shared.responds(&peer) && waiting.time_of(oldest, &exchange) < LEAVE_AFTER =>
             {
                 pause = WAITING_INTERVAL;
             }
             Some((_, state, exchange)) => {
-                let outcome = leave_all(shared, &state, &exchange).await;
-                left_parcels.fetch_add(usize::from(outcome.is_ok()), Ordering::Relaxed);
-                shared.partners.update(peer, |row| {
+                let outcome = leave_all(&shared, &state, &exchange).await;
+                shared.partners.update(&peer, |row| {
                     let since = row.unshared_since.unwrap_or_else(Instant::now);
                     row.unshared_since = outcome.is_err().then_some(since);
                 });
 
-                if let Err(error) = outcome {
-                    tracing::debug!(%peer, %error, "failed to leave changes for the peer with a majority");
-                    sleep(shared.limits.poll_interval).await;
+                match outcome {
+                    Ok(bytes) => {
+                        left_bytes += bytes;
+                        compaction.try_join_next();
+                        if left_bytes >= BYTES_PER_COMPACTION && compaction.is_empty() {
+                            left_bytes = 0;
+                            compaction.spawn(compact(Arc::clone(&shared), state, exchange));
+                        }
+                    }
+                    Err(error) => {
+                        tracing::debug!(%peer, %error, "failed to leave changes for the peer with a majority");
+                        sleep(shared.limits.poll_interval).await;
+                    }
                 }
             }
         }
-        await_entry_after(shared, applied, pause).await;
+        await_entry_after(&shared, applied, pause).await;
     }
 }
 
@@ -198,42 +203,35 @@ async fn deliver_all(
     record(shared, exchange, after, None).await
 }
 
-/// Leaves the unshared changes with a majority.
+/// Leaves the unshared changes with a majority, and returns their counted size.
 async fn leave_all(
     shared: &Arc<Shared>,
     state: &Arc<State>,
     exchange: &Exchange,
-) -> Result<(), ReplicationError> {
-    let through = leave_from(shared, state, exchange, state.shared_through(exchange)).await?;
-    record(shared, exchange, through, Some(state.newest_resolution_number())).await
+) -> Result<usize, ReplicationError> {
+    let (through, bytes) = leave_from(shared, state, exchange, state.shared_through(exchange)).await?;
+    record(shared, exchange, through, Some(state.newest_resolution_number())).await?;
+    Ok(bytes)
 }
 
-/// Leaves the whole queue again once the members have many small parcels, which the new ones replace.
-async fn compact(
-    shared: &Arc<Shared>,
-    state: &Arc<State>,
-    exchange: &Exchange,
-    left_parcels: &AtomicUsize,
-) -> Result<(), ReplicationError> {
-    // A subject that has changed again is missing from the parcel that replaces its first one, so its later one must
-    // have been left before.
-    let is_due = left_parcels.load(Ordering::Relaxed) >= PARCELS_PER_COMPACTION
-        && state.has_left_changes_for(&exchange.peer)
-        && state.oldest_unshared_change(&exchange.peer).is_none();
-    if is_due {
-        left_parcels.store(0, Ordering::Relaxed);
-        leave_from(shared, state, exchange, exchange.delivered).await?;
+/// Leaves the whole queue again, in a few large parcels that replace the many small ones. All changes in `state` must have
+/// been left, because a subject that has changed twice is missing from the parcel that replaces its first one.
+async fn compact(shared: Arc<Shared>, state: Arc<State>, exchange: Arc<Exchange>) {
+    if !state.has_left_changes_for(&exchange.peer) {
+        return;
     }
-    Ok(())
+    if let Err(error) = leave_from(&shared, &state, &exchange, exchange.delivered).await {
+        tracing::debug!(peer = %exchange.peer, %error, "failed to compact the changes that were left for the peer");
+    }
 }
 
-/// Returns the number of the last change.
+/// Returns the number of the last change, and the counted size of the parcels.
 async fn leave_from(
     shared: &Arc<Shared>,
     state: &Arc<State>,
     exchange: &Exchange,
     mut after: u64,
-) -> Result<u64, ReplicationError> {
+) -> Result<(u64, usize), ReplicationError> {
     let no_majority = || ReplicationError::Call("too few members of the council respond".to_owned());
     let peer = peer_of(state, exchange)?;
     let holders: Vec<_> = holders(shared, state, &peer.name).cloned().collect();
@@ -241,8 +239,10 @@ async fn leave_from(
         return Err(no_majority());
     }
 
+    let mut bytes = 0;
     while let Some(parcel) = next_parcel(shared, state, &peer, after).await? {
         after = parcel.through;
+        bytes += parcel.bytes.len().max(COUNTED_BYTES_MIN);
         let parcel = Arc::new(parcel);
 
         let mut calls = JoinSet::new();
@@ -261,7 +261,7 @@ async fn leave_from(
             }
         }
     }
-    Ok(after)
+    Ok((after, bytes))
 }
 
 fn peer_of(state: &State, exchange: &Exchange) -> Result<Arc<PeerRegion>, ReplicationError> {

@@ -81,6 +81,16 @@ async fn remove_alice_around_a_failover(site: &Site) -> anyhow::Result<()> {
         .await?;
     retry("kmsctl -c eu-west-1 access-keys list | grep user/app").await?;
 
+    // She approves one of Bob's requests just before.
+    let create = "kmsctl access-keys create 111122223333 app --secret-out -";
+    site.run(&format!(
+        "{COMMANDS}{create} 2> refusal || true
+        code=$(sed -n 's/^  kmsctl approve //p' refusal | tr -d \\')
+        kmsctl --config machines/operators/alice/kmsctl.toml approve --yes $code | tail -1 > approval
+        grep -e --approval approval"
+    ))
+    .await?;
+
     // The command lists her key and the one that was created with it.
     let revoke = "kmsctl certificates revoke topology.toml --out prod alice --yes";
     let report: Value = serde_json::from_str(&retry(&format!("{revoke} --keep-access-keys -o json")).await?)?;
@@ -89,6 +99,11 @@ async fn remove_alice_around_a_failover(site: &Site) -> anyhow::Result<()> {
     assert_eq!(keys[0]["CreatedBy"], "arn:aws:iam::000000000000:operator/alice");
     assert_eq!(keys[1]["CreatedWith"], keys[0]["AccessKeyId"]);
     retry(list_keys).await?;
+    site.fails(
+        &format!("{COMMANDS}{create} $(cat approval)"),
+        &["revocation of any certificate"],
+    )
+    .await?;
 
     site.stop(FIRST_NODE).await?;
     let deactivate = format!("{revoke} --deactivate-access-keys --timeout 2s");

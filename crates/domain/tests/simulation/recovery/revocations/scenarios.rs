@@ -317,7 +317,7 @@ fn device_of_an_unknown_user_waits_for_an_operator() {
 }
 
 #[test]
-fn tag_that_both_sides_changed_keeps_the_value_of_the_successor() {
+fn returned_tag_is_enforced_even_if_the_successor_changed_it_too() {
     for have_both_changed in [false, true] {
         let (mut world, fixture) = sites();
         let deny = r#"{"Statement":{"Effect":"Deny","Action":"iam:BaseDeny","Resource":"*",
@@ -340,11 +340,7 @@ fn tag_that_both_sides_changed_keeps_the_value_of_the_successor() {
         }
 
         recover(&mut world);
-        assert_denied(
-            &world,
-            &fixture,
-            if have_both_changed { &[] } else { &[InlineDeny] },
-        );
+        assert_denied(&world, &fixture, &[InlineDeny]);
         assert_eq!(disputes(&world), ["tag:team"]);
     }
 }
