@@ -68,7 +68,6 @@ pub fn add_to_parcel(
                         region: row.region.clone(),
                         key,
                         change,
-                        from: None,
                     }));
             }
         }
@@ -107,12 +106,8 @@ pub fn parcel_commands(state: &State, mut parcel: AcceptParcel) -> Vec<Command> 
         .into_iter()
         .filter(|disable| state.lacks_disable(&from, &disable.key, &disable.reported))
         .map(Command::DisableLinkedKey);
-    let key_changes = std::mem::take(&mut parcel.key_changes).into_iter().map(|change| {
-        let from = Some(from.clone());
-        Command::ChangePeerKey(Box::new(ChangePeerKey { from, ..change }))
-    });
 
     // This one is last, because it records that the parcel has been applied.
     let rest = Command::AcceptParcel(Box::new(parcel));
-    disables.chain(key_changes).chain([rest]).collect()
+    disables.chain([rest]).collect()
 }

@@ -302,7 +302,7 @@ macro_rules! every_command {
             /// Lists the lost revocations that a partner's records of this region's keys show.
             15 Assists ListLostRevocations(ListLostRevocations) { found, compared } by list_lost_revocations::handle();
             /// Changes a lost region's copy of a multi-Region key.
-            15 Edits ChangePeerKey(Box<ChangePeerKey>) { region, key, change, from } by change_peer_key::handle();
+            15 Edits ChangePeerKey(Box<ChangePeerKey>) { region, key, change } by change_peer_key::handle();
             /// Stores which other regions hold a peer's KMIP objects.
             13 Assists RecordKmipCoverage(Box<RecordKmipCoverage>) {
                 region, incarnation, coverage, sent_at, has_shipped_all

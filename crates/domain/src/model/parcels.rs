@@ -102,7 +102,7 @@ pub struct AcceptParcel {
     pub unblocked: Vec<Unblocked>,
     /// The disables of linked keys. Each is proposed as a command of its own.
     pub disables: Vec<DisableLinkedKey>,
-    /// The changes that its callers have made in place of a lost region, which are proposed likewise.
+    /// The changes that its callers have made in place of a lost region.
     pub key_changes: Vec<ChangePeerKey>,
     /// See [`Exchange::received`]. The settings above include the receiver's changes up to this number.
     pub received: u64,

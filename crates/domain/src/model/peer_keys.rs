@@ -85,8 +85,6 @@ pub struct ChangePeerKey {
     pub key: KeyName,
     /// The change.
     pub change: KeyChange,
-    /// The partner whose parcel had the change. `None` for a call to this region.
-    pub from: Option<RegionName>,
 }
 
 impl KeyChange {

@@ -30,7 +30,7 @@ sampled! {
         from, incarnation, after, through, is_complete, keys, deleted_keys, grants, ended_grants, blocks,
         unblocked, disables, key_changes, received
     }
-    ChangePeerKey { region, key, change, from }
+    ChangePeerKey { region, key, change }
 }
 
 impl Sample for ChangeKind {

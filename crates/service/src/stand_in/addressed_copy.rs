@@ -81,6 +81,5 @@ pub(crate) fn record_command(command: Command, own: &KeyArn, addressed: &KeyArn)
             key_id: addressed.key_id,
         },
         change,
-        from: None,
     }))
 }

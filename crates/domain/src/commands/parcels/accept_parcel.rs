@@ -1,5 +1,6 @@
 //! Applies the settings of keys, the grants and the blocks in a parcel. Only a stand-in partner sends any.
 
+use super::change_peer_key::apply_sent;
 use super::sending::current_exchange;
 use crate::commands::Outcome;
 use crate::limits::{BLOCKS_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
@@ -39,6 +40,9 @@ pub(crate) fn handle(state: &State, parcel: &AcceptParcel) -> Outcome {
     store_keys(state, &exchange, parcel, &mut changes);
     store_blocks(state, parcel, &mut changes);
     changes.put(Row::Exchange(Arc::new(exchange)));
+
+    // This is last, because it queues the results for the sender, which changes that row again.
+    apply_sent(state, parcel, &mut changes)?;
     Ok((Reply::Done, changes))
 }
 

@@ -8,7 +8,7 @@ use crate::model::history::{Dispute, DisputeKind};
 use crate::model::key::Key;
 use crate::model::lost_revocations::Revocation;
 use crate::model::multi_region::RecordId;
-use crate::model::parcels::ChangeKind;
+use crate::model::parcels::{AcceptParcel, ChangeKind};
 use crate::model::peer_keys::{ChangePeerKey, KeyChange, PeerKey};
 use crate::model::rows::Row;
 use crate::model::setting::{Setting, Value};
@@ -19,31 +19,38 @@ use crate::vocabulary::{KeyArn, RegionName};
 use crate::{Changes, Effect, KmsError, Reply, State};
 use std::sync::Arc;
 
-/// Applies a caller's change, or one from a partner's parcel.
+/// Applies a caller's change.
 pub(crate) fn handle(state: &State, command: &ChangePeerKey) -> Outcome {
     state.check_fence()?;
-    let ChangePeerKey {
-        region, key, change, ..
-    } = command;
-    if let Some(policy) = &change.policy {
-        check_policy(policy)?;
-    }
+    command.change.policy.as_deref().map_or(Ok(()), check_policy)?;
 
     let mut changes = Changes::none();
-    match &command.from {
-        None => record_call(state, command, &mut changes)?,
-        Some(from) if *region == current_region(state)?.name => {
-            if let Some(own) = state.key(key).filter(|own| own.has_regional_settings()) {
-                change_own_copy(state, from, own, change, &mut changes);
-            }
-        }
-        Some(_) => {
+    record_call(state, command, &mut changes)?;
+    Ok((Reply::Done, changes))
+}
+
+/// Applies the changes in a partner's parcel. They belong to the parcel's own log entry, because two nodes may be applying
+/// parcels at once, and an older change must not follow a newer one.
+pub(super) fn apply_sent(
+    state: &State,
+    parcel: &AcceptParcel,
+    changes: &mut Changes,
+) -> Result<(), KmsError> {
+    let mut unapplied = Vec::new();
+    for ChangePeerKey { region, key, change } in &parcel.key_changes {
+        change.policy.as_deref().map_or(Ok(()), check_policy)?;
+
+        if *region != current_region(state)?.name {
             if let Some(row) = state.peer_keys.get(&(region.clone(), *key)) {
                 changes.put(Row::PeerKey(Arc::new(row.after(change))));
             }
+        } else if let Some(own) = state.key(key).filter(|own| own.has_regional_settings()) {
+            unapplied.extend(change_own_copy(state, &parcel.from, own, change, changes));
         }
     }
-    Ok((Reply::Done, changes))
+
+    state.add_lost_revocations(changes, unapplied.into_iter().map(|lost| (lost, None)));
+    Ok(())
 }
 
 /// Adds one call to the changes that the lost region has yet to make.
@@ -116,8 +123,15 @@ fn check_state(current: &PeerKey, change: &KeyChange, arn: KeyArn) -> Result<(),
     }
 }
 
-/// Makes the changes that callers have requested at `from` while this region was lost.
-fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChange, changes: &mut Changes) {
+/// Makes the changes that callers have requested at `from` while this region was lost. Returns an item for the operator if
+/// their policy cannot be applied.
+fn change_own_copy(
+    state: &State,
+    from: &RegionName,
+    own: &Key,
+    change: &KeyChange,
+    changes: &mut Changes,
+) -> Option<Revocation> {
     // A change that the callers did not know of may be a revocation.
     let record = RecordId::Key(own.name);
     let queued = state
@@ -141,6 +155,7 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
         key.enabled = enabled && !own.is_disabled_by_link();
     }
 
+    let mut unapplied = None;
     if let Some(policy) = change.policy.as_ref().filter(|policy| **policy != own.policy) {
         let with_policy = Key {
             policy: policy.clone(),
@@ -158,7 +173,7 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
                  audit trail of {from} has the other one",
                 own.name
             );
-            state.add_lost_revocation(changes, Revocation::Manual(advice));
+            unapplied = Some(Revocation::Manual(advice));
         }
     }
 
@@ -173,6 +188,7 @@ fn change_own_copy(state: &State, from: &RegionName, own: &Key, change: &KeyChan
 
     // The partner's record has the whole change, so it needs the result even if nothing has changed here.
     queue(state, changes, from, ChangeKind::Regional, record);
+    unapplied
 }
 
 /// Keeps the policy of `own` in force beside that of `key`, whose authors did not know of it.

@@ -274,7 +274,6 @@ impl Subject {
                     enabled: Some(enabled),
                     ..KeyChange::default()
                 },
-                from: None,
             })),
             (Self::Block(id), Call::Give) => Command::UnblockEverywhere(IdentityId::AccessKey(id)),
             (Self::Block(id), _) => Command::BlockIdentity(Box::new(Block {

@@ -72,7 +72,6 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         region: region(),
         key: key(),
         change: change(),
-        from: Some(peer.clone()),
     };
     let parcel = AcceptParcel {
         through: 9,
