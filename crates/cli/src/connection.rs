@@ -6,6 +6,7 @@ mod aws_json;
 mod encoded;
 mod errors;
 mod fallback;
+mod homes;
 mod retry;
 mod rpc;
 mod signed;
@@ -33,6 +34,7 @@ use zeroize::Zeroizing;
 use self::encoded::{BackupStream, EncodedCall, Reply, decode};
 use self::errors::chain;
 use self::fallback::Fallback;
+use self::homes::Homes;
 use self::rpc::{CREATE_BACKUP, Method};
 use crate::config::Context;
 use crate::failure::Failure;
@@ -72,6 +74,7 @@ pub(crate) struct Connection {
     timeout: Duration,
     invocation_id: Option<String>,
     fallback: Fallback,
+    homes: Option<Homes>,
 }
 
 /// One listener, connected when first needed.
@@ -152,6 +155,7 @@ impl Connection {
             timeout,
             invocation_id,
             fallback: Fallback::default(),
+            homes: None,
         })
     }
 
@@ -197,6 +201,7 @@ impl Connection {
             timeout,
             invocation_id,
             fallback: Fallback::default(),
+            homes: None,
         })
     }
 
@@ -228,6 +233,7 @@ impl Connection {
                 timeout: self.timeout,
                 invocation_id: self.invocation_id.clone(),
                 fallback: self.fallback.without_stand_ins(),
+                homes: None,
             })
             .collect()
     }

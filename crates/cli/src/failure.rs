@@ -3,7 +3,7 @@
 
 use std::io;
 
-use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, REQUEST_CODE_KEY};
+use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, HOME_REGION_KEY, REQUEST_CODE_KEY};
 use kms_proto::protocol_text::{CAUSE_KEY, CAUSE_UNCONFIRMED_CHANGE};
 use serde_json::{Value, json};
 use thiserror::Error;
@@ -32,6 +32,8 @@ pub(crate) enum Failure {
         message: String,
         /// The typed cause in the error's metadata, if the service sent one.
         cause: Option<String>,
+        /// The region that must make the change instead, if the service named one.
+        home_region: Option<String>,
         /// The gRPC code.
         code: Code,
         /// The node that returned the error.
@@ -162,14 +164,14 @@ impl Failure {
                 code: code.clone(),
             }]);
         }
-        let cause = info
-            .as_ref()
-            .and_then(|info| info.metadata.get(CAUSE_KEY).cloned());
+        let metadata = |key| info.as_ref().and_then(|info| info.metadata.get(key).cloned());
+        let (cause, home_region) = (metadata(CAUSE_KEY), metadata(HOME_REGION_KEY));
         let named = info.map(|info| info.reason).filter(|name| !name.is_empty());
         Self::Service {
             exception: named.unwrap_or_else(|| format!("{:?}", status.code())),
             message: status.message().to_owned(),
             cause,
+            home_region,
             code: status.code(),
             endpoint: endpoint.to_owned(),
             invocation_id: invocation_id.to_owned(),

@@ -21,6 +21,11 @@ pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Re
     runtime.block_on(Box::pin(command))
 }
 
+/// The region of the context called `name`.
+fn region_of<'c>(name: &'c str, context: &'c Context) -> &'c str {
+    context.region.as_deref().unwrap_or(name)
+}
+
 /// The options and the configuration that a command runs with.
 #[derive(Clone)]
 pub(crate) struct Session {
@@ -126,15 +131,11 @@ impl Session {
             ..listed.clone()
         };
 
-        let region = context.region.as_deref().unwrap_or(name);
-        let connection = self.kms_for(region, stand_in, as_same_caller, None)?;
-        Ok(match self.format() {
-            Format::Table => connection.with_note(format!(
-                "note: {name} is unavailable, so {stand_in} stands in for it"
-            )),
-            // Programs parse standard error as the JSON of a failure.
-            Format::Json => connection,
-        })
+        let connection = self.kms_for(region_of(name, context), stand_in, as_same_caller, None)?;
+        Ok(self.noted(
+            connection,
+            format!("note: {name} is unavailable, so {stand_in} stands in for it"),
+        ))
     }
 
     /// Like [`Self::kms_at`], for calls that are addressed to `region`.
@@ -156,9 +157,47 @@ impl Session {
     }
 
     /// Returns a connection to the admin listeners of the selected context. `--timeout` overrides `timeout`.
+    /// A change to an identity goes on to its home region, unless `--endpoint` says where it must go.
     pub(crate) fn admin(&self, timeout: Duration) -> Result<Connection, Failure> {
         let (name, context) = self.context()?;
-        self.admin_at(name, context, self.options.endpoint.as_ref(), timeout)
+        let connection = self.admin_at(name, context, self.options.endpoint.as_ref(), timeout)?;
+
+        let session = self.clone();
+        let connect = Box::new(move |region: &str| session.admin_in(region, timeout));
+        let regions = self
+            .config
+            .contexts
+            .iter()
+            .map(|(name, context)| region_of(name, context).to_owned());
+        Ok(connection.following_homes(regions, connect))
+    }
+
+    /// Returns a connection to another region of the selected context's cluster, for a change that only that region can
+    /// make. `None` if no context leads there, or if `--endpoint` was given.
+    pub(crate) fn admin_in(&self, region: &str, timeout: Duration) -> Option<Connection> {
+        let (_, selected) = self.context().ok().filter(|_| !self.has_endpoint())?;
+
+        // Another cluster can have a region of the same name, but not the same authority and operator.
+        let (name, context) = self.config.contexts.iter().find(|(name, context)| {
+            region_of(name, context) == region
+                && context.admin_server_ca == selected.admin_server_ca
+                && context.admin_certificate == selected.admin_certificate
+        })?;
+
+        let connection = self.admin_at(name, context, None, timeout).ok()?;
+        Some(self.noted(
+            connection,
+            format!("note: {region} manages this, and has made the change"),
+        ))
+    }
+
+    /// Has the connection print `note` when it first serves a call.
+    fn noted(&self, connection: Connection, note: String) -> Connection {
+        match self.format() {
+            Format::Table => connection.with_note(note),
+            // Programs parse standard error as the JSON of a failure.
+            Format::Json => connection,
+        }
     }
 
     /// Returns a connection to the admin listeners of the context called `name`, ignoring `--endpoint`.

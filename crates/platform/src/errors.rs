@@ -13,6 +13,7 @@ use kms_crypto::{CryptoError, Fault};
 use kms_domain::KmsError;
 use kms_domain::vocabulary::{KeyArn, KeyStoreException, RegionName};
 use kms_kmip::Reason;
+use kms_proto::admin_access::HOME_REGION_KEY;
 use kms_proto::protocol_text::CAUSE_KEY;
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -346,6 +347,9 @@ fn status_with(error: &OperationError, code: Code) -> Status {
     let mut metadata = HashMap::new();
     if let Some(cause) = error.cause_name() {
         metadata.insert(CAUSE_KEY.to_owned(), cause.to_owned());
+    }
+    if let OperationError::Kms(KmsError::NotHomeRegion(_, home)) = error {
+        metadata.insert(HOME_REGION_KEY.to_owned(), home.to_string());
     }
     let details = ErrorDetails::with_error_info(error.exception(), ERROR_DOMAIN, metadata);
     Status::with_error_details(code, error.to_string(), details)

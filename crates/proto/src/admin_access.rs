@@ -1,10 +1,13 @@
-//! The metadata with which the admin API reports missing rights and progress, and receives approvals.
+//! The metadata with which the admin API reports missing rights, progress and the region to ask, and receives approvals.
 
 /// The gRPC metadata key of an approval. A request may have several.
 pub const APPROVAL_HEADER: &str = "concord-approval";
 
 /// The key in `google.rpc.ErrorInfo.metadata` of the request code, which a second operator must approve.
 pub const REQUEST_CODE_KEY: &str = "request_code";
+
+/// The key in `google.rpc.ErrorInfo.metadata` of the region that must make a refused change to an identity.
+pub const HOME_REGION_KEY: &str = "home_region";
 
 /// The cause of an AccessDeniedException from the admin API, where policies and grants play no part.
 pub const CAUSE_ADMIN_ACCESS: &str = "ADMIN_ACCESS";

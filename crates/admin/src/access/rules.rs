@@ -152,7 +152,7 @@ rules! {
     CreateAccessKey: Operator, subjects::create_access_key;
     CreateSeal: Operator, subjects::create_seal;
     DeleteAccount: Operator,
-        |call, _| always(format!("Delete account {:?}.", call.account_id));
+        |call, state| subjects::in_account(state, &call.account_id, format!("Delete account {:?}.", call.account_id));
     DeleteProxyStore: Operator,
         |call, _| always(format!("Delete the proxy store {:?}.", call.store));
     DismissFromCouncil: Operator, subjects::dismiss_from_council;
@@ -174,10 +174,8 @@ rules! {
     RequireBackup: Operator,
         |call, _| only_if(!call.required, "Use new keys before they are backed up.".to_owned());
     ResetKeyPolicy: Operator, subjects::reset_key_policy;
-    SetAccessKeyStatus: Operator,
-        |call, _| only_if(call.enabled, format!("Enable access key {:?}.", call.access_key_id));
-    SetAccountStatus: Operator,
-        |call, _| only_if(call.enabled, format!("Enable account {:?}.", call.account_id));
+    SetAccessKeyStatus: Operator, subjects::set_access_key_status;
+    SetAccountStatus: Operator, subjects::set_account_status;
     SettleLostRevocations: Operator, subjects::settle_lost_revocations;
     SettleDisputes: Operator, subjects::settle_disputes;
     UnblockIdentity: Operator,

@@ -9,12 +9,43 @@ use crate::identities::parse_field;
 use crate::proxy_stores::key_id_in;
 use crate::recovery::{disputes, lost_revocations};
 use kms_domain::State;
+use kms_domain::model::identity::IdentityId;
 use kms_proto::admin::v1;
 use kms_text::count;
 use sha2::{Digest, Sha256};
 
 pub(super) fn always(text: String) -> Subject {
     Ok(Some(text))
+}
+
+/// Like [`always`], for a change to an account or its users. An approval is valid in one region, so a call that must go
+/// to another is refused before anyone approves it here.
+pub(super) fn in_account(state: &State, account: &str, text: String) -> Subject {
+    if let Ok(id) = account.parse() {
+        state.check_not_managed_elsewhere(IdentityId::Account(id))?;
+    }
+    always(text)
+}
+
+pub(super) fn set_account_status(request: &v1::SetAccountStatusRequest, state: &State) -> Subject {
+    if !request.enabled {
+        return Ok(None);
+    }
+    in_account(
+        state,
+        &request.account_id,
+        format!("Enable account {:?}.", request.account_id),
+    )
+}
+
+pub(super) fn set_access_key_status(request: &v1::SetAccessKeyStatusRequest, state: &State) -> Subject {
+    if !request.enabled {
+        return Ok(None);
+    }
+    if let Ok(id) = request.access_key_id.parse() {
+        state.check_not_managed_elsewhere(IdentityId::AccessKey(id))?;
+    }
+    always(format!("Enable access key {:?}.", request.access_key_id))
 }
 
 pub(super) fn only_if(needs_approval: bool, text: String) -> Subject {
@@ -44,7 +75,7 @@ pub(super) fn begin_root_key_rotation(_: &v1::BeginRootKeyRotationRequest, _: &S
 }
 
 /// An approval for an existing user must not allow the creation of an administrator.
-pub(super) fn create_access_key(request: &v1::CreateAccessKeyRequest, _: &State) -> Subject {
+pub(super) fn create_access_key(request: &v1::CreateAccessKeyRequest, state: &State) -> Subject {
     let (user, creation) = match &request.existing_user {
         None => (
             &request.principal,
@@ -53,23 +84,30 @@ pub(super) fn create_access_key(request: &v1::CreateAccessKeyRequest, _: &State)
         Some(user) if request.or_first_user => (user, " An account's first user becomes its administrator."),
         Some(user) => (user, ""),
     };
-    always(format!(
-        "Create an access key for {user:?}. The requester receives its secret.{creation}"
-    ))
+    let account = user.split(':').nth(4).unwrap_or_default();
+    in_account(
+        state,
+        account,
+        format!("Create an access key for {user:?}. The requester receives its secret.{creation}"),
+    )
 }
 
-pub(super) fn add_kmip_client(request: &v1::AddKmipClientRequest, _: &State) -> Subject {
+pub(super) fn add_kmip_client(request: &v1::AddKmipClientRequest, state: &State) -> Subject {
     let v1::AddKmipClientRequest {
         account_id,
         scope,
         user_name,
     } = request;
-    always(format!(
-        "Let user {user_name:?} read, change and destroy every KMIP object in scope {scope:?} of account {account_id:?}."
-    ))
+    in_account(
+        state,
+        account_id,
+        format!(
+            "Let user {user_name:?} read, change and destroy every KMIP object in scope {scope:?} of account {account_id:?}."
+        ),
+    )
 }
 
-pub(super) fn add_kmip_device(request: &v1::AddKmipDeviceRequest, _: &State) -> Subject {
+pub(super) fn add_kmip_device(request: &v1::AddKmipDeviceRequest, state: &State) -> Subject {
     let v1::AddKmipDeviceRequest {
         account_id,
         scope,
@@ -79,10 +117,14 @@ pub(super) fn add_kmip_device(request: &v1::AddKmipDeviceRequest, _: &State) -> 
     let account = account_id
         .as_ref()
         .map_or_else(|| "the only account".to_owned(), |id| format!("account {id:?}"));
-    always(format!(
-        "Let the holder of the certificate {fingerprint:?}, as user {user_name:?}, read, change and destroy every KMIP \
+    in_account(
+        state,
+        account_id.as_deref().unwrap_or_default(),
+        format!(
+            "Let the holder of the certificate {fingerprint:?}, as user {user_name:?}, read, change and destroy every KMIP \
          object in scope {scope:?} of {account}."
-    ))
+        ),
+    )
 }
 
 pub(super) fn recover_key(request: &v1::RecoverKeyRequest, _: &State) -> Subject {

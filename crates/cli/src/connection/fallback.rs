@@ -90,7 +90,8 @@ impl Connection {
         let mut may_be_applied = false;
         let cause = match self.try_region(call, &mut may_be_applied).await {
             Err(failure) if self.may_fall_back(call) && is_outage(&failure) => failure,
-            result => return result,
+            Err(refusal) => return self.try_home(call, refusal).await,
+            reply => return reply,
         };
 
         let is_change = call.method.repeat != Repeat::Reads;
@@ -118,7 +119,7 @@ impl Connection {
         Err(unserved(cause, lines))
     }
 
-    async fn try_region(
+    pub(super) async fn try_region(
         &self,
         call: &EncodedCall,
         may_be_applied: &mut bool,
@@ -156,7 +157,7 @@ impl Connection {
 }
 
 /// Whether a region has failed to serve a call, rather than rejected the call or its caller.
-fn is_outage(failure: &Failure) -> bool {
+pub(super) fn is_outage(failure: &Failure) -> bool {
     failure.exit_code() == ExitCode::Unavailable && !failure.is_unconfirmed_change()
 }
 

@@ -80,6 +80,22 @@ pub(crate) fn home_access_key<'a>(
     Ok(row)
 }
 
+impl State {
+    /// Checks that no other region must make the changes to an identity. An unknown one passes.
+    ///
+    /// # Errors
+    /// [`KmsError::NotHomeRegion`].
+    pub fn check_not_managed_elsewhere(&self, id: IdentityId) -> Result<(), KmsError> {
+        let Some((row, region)) = self.home_row(id).zip(self.region()) else {
+            return Ok(());
+        };
+        match check_home(self, id, row, region) {
+            Err(error @ KmsError::NotHomeRegion(..)) => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
+
 fn check_home(state: &State, id: IdentityId, row: &dyn HasHome, region: &Region) -> Result<(), KmsError> {
     let home = row.home();
     let successor = state.successor_of(row);

@@ -51,6 +51,37 @@ fn exempt_regions(person: &Person<'_>) -> anyhow::Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn change_to_an_identity_reaches_its_home_with_one_approval() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("home-region", &[US, EU], 1).await?;
+    let alice = Person::new(&cluster, "operator", "alice")?;
+    let bob = Person::new(&cluster, "operator", "bob")?;
+    let id = cluster.create_administrator(ACCOUNT).await?.access_key_id;
+    let status_at_home = || -> anyhow::Result<Value> {
+        let mut listed = kmsctl_json(&cluster, US, &["access-keys", "list"])?;
+        Ok(listed["AccessKeys"][0]["Status"].take())
+    };
+
+    let disable = format!("-c {EU} access-keys disable {id}");
+    alice.run(&disable)?;
+    assert_eq!(status_at_home()?, "Inactive");
+
+    // Only the home asks for an approval, because another region's would be worthless there.
+    opt_in(&cluster, US).await?;
+    opt_in(&cluster, EU).await?;
+    let enable = format!("-c {EU} access-keys enable {id}");
+    let code = request(&alice, &enable)?;
+    assert!(code.starts_with(US), "{code}");
+    alice.run(&format!("{enable} {}", approve(&bob, &code)?))?;
+    assert_eq!(status_at_home()?, "Active");
+
+    cluster.kill(&NodeName::new(US, 1))?;
+    let refusal = String::from_utf8(alice.kmsctl(&format!("{disable} --timeout 2s"))?.stderr)?;
+    assert!(refusal.contains("kmsctl blocks add"), "{refusal}");
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn approval_binds_two_people_subject_region_and_time() -> anyhow::Result<()> {
     let cluster = TestCluster::start("approvals", &[US, EU], 1).await?;
     let alice = Person::new(&cluster, "operator", "alice")?;

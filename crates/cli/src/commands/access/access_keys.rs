@@ -59,8 +59,8 @@ pub(crate) enum AccessKeysCommand {
 /// Arguments of `kmsctl access-keys create`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run this in the account's home region. The user must exist, unless you pass --new-administrator or the
-account has no user yet. A user that the command creates administers the account.
+The user must exist, unless you pass --new-administrator or the account has no user yet. A user that the
+command creates administers the account.
 
 Examples:
   kmsctl access-keys create 111122223333 app --secret-out app.secret

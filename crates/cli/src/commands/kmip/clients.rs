@@ -20,7 +20,7 @@ use crate::session::Session;
 /// The subcommands of `kmsctl kmip clients`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientsCommand {
-    /// Create a client's IAM user, policy and certificate; run this in the account's home region
+    /// Create a client's IAM user, policy and certificate
     Add(Add),
 }
 

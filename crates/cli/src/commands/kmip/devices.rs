@@ -14,7 +14,7 @@ use crate::{json as message, output, pages};
 /// The subcommands of `kmsctl kmip devices`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DevicesCommand {
-    /// Enrol a certificate, and create its IAM user and policy; run this in the account's home region
+    /// Enrol a certificate, and create its IAM user and policy
     Add {
         /// Namespace of the device's objects
         scope: String,
@@ -28,7 +28,7 @@ pub(crate) enum DevicesCommand {
     },
     /// List the enrolled certificates
     List(Page),
-    /// Revoke an enrolled certificate; run this in the account's home region
+    /// Revoke an enrolled certificate
     Remove {
         /// SHA-256 fingerprint of the device's certificate
         fingerprint: Fingerprint,

@@ -10,7 +10,7 @@ use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
 
 /// The text that the operator confirms before returned values are discarded.
-pub(super) const DISCARD_WARNING: &str =
+pub(crate) const DISCARD_WARNING: &str =
     "The returned values will be discarded. Calls that only they deny will be allowed again.";
 
 /// Returns all open disputes of the region.
@@ -122,14 +122,16 @@ pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: b
     }
 }
 
-/// Continues with the other resources when the service rejects one, and asks for all approvals at once.
-async fn settle_each(
+/// Settles each resource in the region that manages it. Continues with the other resources when the service rejects one,
+/// and asks for all approvals at once.
+pub(crate) async fn settle_each(
     session: &Session,
     arns: &[String],
     setting: Option<&str>,
     adopt: bool,
 ) -> Result<(), Failure> {
     let connection = session.admin(TIMEOUT)?;
+    let open = fetch(session).await?;
     let mut unapproved = Vec::new();
     let mut failures = Vec::new();
     for arn in arns {
@@ -138,7 +140,11 @@ async fn settle_each(
             setting: setting.map(str::to_owned),
             adopt,
         };
-        match connection.call(request).await {
+        let listed = open.disputes.iter().find(|dispute| dispute.arn == *arn);
+        let elsewhere = listed.filter(|dispute| dispute.managing_region != open.region);
+        let manager = elsewhere.and_then(|dispute| session.admin_in(&dispute.managing_region, TIMEOUT));
+
+        match manager.as_ref().unwrap_or(&connection).call(request).await {
             Ok(_) => {}
             Err(Failure::ApprovalRequired(requests)) => unapproved.extend(requests),
             Err(failure @ Failure::Service { .. }) => {

@@ -41,6 +41,7 @@ async fn require_serving_node(session: &Session) -> Result<(), Failure> {
                     reasons.join("\n  ")
                 ),
                 cause: None,
+                home_region: None,
                 code: Code::FailedPrecondition,
                 endpoint: "every reachable node".to_owned(),
                 invocation_id: "not sent".to_owned(),
