@@ -241,7 +241,9 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
 
   await step("formats and compares policies without changing their values", async () => {
     const found = await page.evaluate(async () => {
-      const text = await import(new URL("account/keys/policy-text.js", location.href));
+      const modules = ["account/keys/policy-text.js", "shared/policy-diff.js"];
+      const loaded = await Promise.all(modules.map((path) => import(new URL(path, location.href))));
+      const text = Object.assign({}, ...loaded);
       const numbers = (count, from) =>
         JSON.stringify(Array.from({ length: count }, (_, index) => from + index));
       const changes = (a, b) => text.diffPolicies(a, b).filter(({ change }) => change !== "kept");

@@ -2,6 +2,7 @@
 
 mod account;
 mod browser;
+mod failback;
 mod keys;
 mod operator;
 mod stand_in;

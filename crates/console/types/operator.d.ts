@@ -136,6 +136,14 @@ export interface NodeStatus {
   Seals?: { Sealed: boolean; Seals: Seal[] };
 }
 
+export interface RolledBack {
+  Key: string;
+  PrimaryRegion: string;
+  Undone: string;
+  RotationPeriodDays?: number;
+  ReplicaRegions: string[];
+}
+
 export interface Dispute {
   Arn: string;
   Setting: string;
@@ -285,10 +293,7 @@ export interface Reads {
   Losses: [Nothing, Losses];
   PreviewFailover: [FailoverPlan, Failover];
   PreviewFailback: [{ Region: string }, FoundKeys];
-  RolledBackChanges: [
-    Nothing,
-    { Keys: { Key: string; PrimaryRegion: string; Undone: string }[]; Count: number },
-  ];
+  RolledBackChanges: [Nothing, { Keys: RolledBack[]; Count: number }];
   Disputes: [Nothing, { Disputes: Dispute[]; Count: number }];
   WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
@@ -314,6 +319,7 @@ export interface Changes {
   SettleSplitBrain: [{ Keep: string }, { Resolution: number }];
   AdoptRolledBackChanges: [Keys, { Left: unknown[] }];
   DiscardRolledBackChanges: [Keys, { Left: unknown[] }];
+  SettleDispute: [{ Arn: string; Setting: string; Adopt: boolean }, Nothing];
   SetAccountStatus: [{ AccountId: string; Enabled: boolean }, Account];
   SetAccessKeyStatus: [{ AccessKeyId: string; Enabled: boolean }, AccessKey];
   Block: [{ Who: string; Reason: string; ThisRegion: boolean }, { PeersWithoutCopy: string[] }];

@@ -10,8 +10,9 @@ import { href, navigate } from "../shared/router.js";
 import { button, card, command, empty, load, notice, page, toast } from "../shared/ui.js";
 import { kmsctl, read } from "./api.js";
 import { change, readOnlyNotice } from "./change.js";
+import { disputesView } from "./failback/disputes.js";
 import { moveKeysView } from "./failback/move-keys.js";
-import { disputesView, reviewView } from "./failback/review.js";
+import { reviewView } from "./failback/review.js";
 import { live } from "./parts/live.js";
 import { problemList, runbook, withCode } from "./parts/problems.js";
 import { bestNode, isServing, regionNamed, regionToAsk } from "./parts/regions.js";
@@ -20,16 +21,6 @@ import { completeStatus, watch } from "./status.js";
 const TITLE = "Failback";
 const SUBTITLE =
   "Moves the primary keys back to a region that has returned. This is optional: it serves its keys as replicas too.";
-const RECOVERY_PROBLEMS = [
-  "failed_over",
-  "rolled_back_changes",
-  "settings_disputed",
-  "split_brain",
-  "keys_without_primary",
-  "protection_incomplete",
-  "fenced",
-  "region_unreachable",
-];
 
 /** @type {Page} */
 export async function failbackPage({ query, signal }) {
@@ -49,7 +40,7 @@ export async function failbackPage({ query, signal }) {
     onchange: () => navigate(href(["failback"], { region: picker.value })),
   });
   const moves = afterReturn(name, moveKeysView);
-  const review = afterReturn(name, (region) => [disputesView(region), reviewView(region)]);
+  const review = afterReturn(name, (region, newest) => [disputesView(newest), reviewView(region)]);
   const start = load(async () => startView(await completeStatus(), name));
   const stageOf = (/** @type {Status} */ newest) => {
     const region = regionNamed(newest, name);
@@ -64,8 +55,8 @@ export async function failbackPage({ query, signal }) {
   // A region that has just returned rolls changes back as the records of its peers arrive.
   const rolledBackIn = (/** @type {Status} */ newest) => {
     const region = regionNamed(newest, name);
-    const health = region && bestNode(region)?.Health;
-    return JSON.stringify([health?.KeysWithRolledBackChanges, health?.DisputedResources]);
+    const disputed = newest.Regions.map((site) => bestNode(site)?.Health?.DisputedResources);
+    return JSON.stringify([region && bestNode(region)?.Health?.KeysWithRolledBackChanges, disputed]);
   };
   reloadOnChange(signal, status, rolledBackIn, [review]);
   return page(
@@ -224,12 +215,16 @@ function verifyView(status, name) {
   const region = regionNamed(status, name);
   if (!region || !hasReturned(region))
     return h("p", { class: "muted" }, `Available once ${name} has returned.`);
-  const open = status.Problems.filter((problem) => RECOVERY_PROBLEMS.includes(problem.Code));
-  if (open.length > 0) return problemList(open);
+  if (status.Problems.some((problem) => problem.Severity === "failing")) return problemList(status.Problems);
 
   const hasStandIn = Object.keys(bestNode(region)?.Health?.StandInPartners ?? {}).length > 0;
   const callers = hasStandIn
     ? `A load balancer returns the callers to ${name} by itself. Move back only those that you moved.`
     : `You can point the applications at ${name} again.`;
-  return notice("ok", "The diagnosis reports nothing left from the failover", h("p", {}, callers));
+  if (status.Problems.length === 0)
+    return notice("ok", "kmsctl status reports no problem", h("p", {}, callers));
+  return [
+    notice("info", "kmsctl status reports only warnings", h("p", {}, callers)),
+    problemList(status.Problems),
+  ];
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::values::{Name, Reason};
 use crate::commands::access::{access_keys, accounts, blocks};
 use crate::commands::recovery::failback::{self, KeySelection};
-use crate::commands::recovery::failover;
+use crate::commands::recovery::{disputes, failover};
 use crate::failure::Failure;
 use crate::json as message;
 use crate::session::{Session, TIMEOUT};
@@ -31,6 +31,12 @@ pub(super) enum Change {
     },
     AdoptRolledBackChanges(Keys),
     DiscardRolledBackChanges(Keys),
+    SettleDispute {
+        arn: Name,
+        /// It can have a tag's key, so it is shown in quotes.
+        setting: Reason,
+        adopt: bool,
+    },
     SetAccountStatus {
         account_id: Name,
         enabled: bool,
@@ -141,6 +147,14 @@ impl Change {
                 vec![keys.fact()],
                 failback::DISCARD_WARNING.to_owned(),
             ),
+            Self::SettleDispute { arn, setting, adopt } => {
+                let facts = vec![("resource", arn.to_string()), ("setting", setting.quoted())];
+                if *adopt {
+                    ("Take the returned value", facts, "The returned value replaces the current one.".to_owned())
+                } else {
+                    ("Keep the current value", facts, disputes::DISCARD_WARNING.to_owned())
+                }
+            }
             Self::SetAccountStatus { account_id, enabled } => (
                 if *enabled {
                     "Enable an account"
@@ -198,6 +212,16 @@ impl Change {
             Self::AdoptRolledBackChanges(keys) | Self::DiscardRolledBackChanges(keys) => {
                 let adopt = matches!(self, Self::AdoptRolledBackChanges(_));
                 json!({ "Left": failback::settle_keys(session, &keys.selection(), adopt).await? })
+            }
+            Self::SettleDispute { arn, setting, adopt } => {
+                Box::pin(disputes::settle_each(
+                    session,
+                    &[arn.to_string()],
+                    Some(&setting.text()),
+                    *adopt,
+                ))
+                .await?;
+                json!({})
             }
             Self::SetAccountStatus { account_id, enabled } => {
                 message::of(&accounts::set_status(session, &account_id.to_string(), *enabled).await?)

@@ -3,11 +3,12 @@
 /** @import { AppliedPolicy, Identity, Kind } from "./principals.js" */
 import { fill, h, uniqueId } from "../../shared/dom.js";
 import { field, input } from "../../shared/forms.js";
+import { diffView, formatPolicy } from "../../shared/policy-diff.js";
 import { button, load, notice } from "../../shared/ui.js";
 import { session, xmlText } from "../api.js";
 import { confirmChange, iamCall, settle } from "../keys/calls.js";
-import { formatPolicy, requireJson } from "../keys/policy-text.js";
-import { diffView, findings, policyEditor } from "../keys/policy-views.js";
+import { requireJson } from "../keys/policy-text.js";
+import { findings, policyEditor } from "../keys/policy-views.js";
 import { listAll, managedDocument } from "./principals.js";
 
 const POLICY_VERSIONS_MAX = 5;

@@ -1,17 +1,13 @@
-// Shows a key policy's statements, the difference between two policies, and the editor.
+// Shows a key policy's statements and the editor.
 
 /** @import { Child } from "../../shared/dom.js" */
 import { h } from "../../shared/dom.js";
-import { count } from "../../shared/format.js";
 import { textarea } from "../../shared/forms.js";
 import { table } from "../../shared/table.js";
 import { badge } from "../../shared/ui.js";
 import { iam, xmlList, xmlText } from "../api.js";
 import { chips, none, principalName } from "./parts.js";
-import { diffPolicies, fitPolicy } from "./policy-text.js";
-
-/** The unchanged lines that a diff shows around each change. */
-const CONTEXT_LINES = 4;
+import { fitPolicy } from "./policy-text.js";
 
 /** @param {string} value */
 export function policyEditor(value) {
@@ -22,32 +18,6 @@ export function policyEditor(value) {
     required: true,
     wrap: "off",
   });
-}
-
-/**
- * @param {string} before
- * @param {string} after
- */
-export function diffView(before, after) {
-  const lines = diffPolicies(before, after);
-  /** @param {number} index */
-  const isShown = (index) =>
-    lines
-      .slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1)
-      .some((line) => line.change !== "kept");
-  const rows = lines.map(({ change, text }, index) => {
-    if (!isShown(index)) return (index === 0 || isShown(index - 1)) && h("div", { class: "muted" }, "  ⋯");
-    if (change === "kept") return h("div", {}, `  ${text}`);
-    return h("div", { class: change }, `${change === "added" ? "+" : "−"} ${text}`);
-  });
-  /** @param {string} change */
-  const total = (change) => count(lines.filter((line) => line.change === change).length, "line");
-  return h(
-    "div",
-    { class: "stack tight" },
-    h("p", { class: "muted" }, `${total("added")} added, ${total("removed")} removed`),
-    h("div", { class: "diff policy-diff", tabindex: 0, role: "group", "aria-label": "Differences" }, rows),
-  );
 }
 
 /** @typedef {Record<string, unknown>} Statement */

@@ -7,14 +7,13 @@ import { formDialog, infoDialog } from "../../../shared/dialog.js";
 import { h } from "../../../shared/dom.js";
 import { messageOf } from "../../../shared/errors.js";
 import { checkbox } from "../../../shared/forms.js";
+import { diffView, formatPolicy } from "../../../shared/policy-diff.js";
 import { refresh } from "../../../shared/router.js";
 import { notice, toast } from "../../../shared/ui.js";
 import { session } from "../../api.js";
 import { aliasesOf, call, commandsOf, describeKey, policyOf, settle, tagsOf } from "../calls.js";
 import { keyIn, otherRegionsOf, policyIn, policyStep } from "../copies.js";
 import { aliasStep, Plan } from "../plan.js";
-import { formatPolicy } from "../policy-text.js";
-import { diffView } from "../policy-views.js";
 
 /**
  * A step that removes one difference. One with a `warning` is made only if the user chooses it.

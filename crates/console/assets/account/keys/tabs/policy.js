@@ -7,14 +7,15 @@ import { formDialog, infoDialog } from "../../../shared/dialog.js";
 import { fill, h } from "../../../shared/dom.js";
 import { ApiError } from "../../../shared/errors.js";
 import { checkbox, field, form } from "../../../shared/forms.js";
+import { diffView, formatPolicy } from "../../../shared/policy-diff.js";
 import { button, card, codeBlock, command, load, notice, toast } from "../../../shared/ui.js";
 import { awsCommand, kms, session } from "../../api.js";
 import { commandsOf, policyOf } from "../calls.js";
 import { keyIn, otherCopies, policyIn, policyStep, unlessLinked } from "../copies.js";
 import { wideFact } from "../parts.js";
 import { Plan } from "../plan.js";
-import { fitPolicy, formatPolicy, requireJson } from "../policy-text.js";
-import { diffView, findings, policyEditor, statementsTable } from "../policy-views.js";
+import { fitPolicy, requireJson } from "../policy-text.js";
+import { findings, policyEditor, statementsTable } from "../policy-views.js";
 
 /** @type {Tab} */
 export async function policyTab(key) {

@@ -7,6 +7,7 @@
 import { formDialog, infoDialog } from "../../../shared/dialog.js";
 import { fill, h } from "../../../shared/dom.js";
 import { checkbox, field, select } from "../../../shared/forms.js";
+import { diffView, formatPolicy } from "../../../shared/policy-diff.js";
 import { href, refresh } from "../../../shared/router.js";
 import { table } from "../../../shared/table.js";
 import { badge, button, card, codeBlock, errorView, load, notice, toast } from "../../../shared/ui.js";
@@ -25,8 +26,7 @@ import { keyIn, policyIn, requireSessionIn } from "../copies.js";
 import { regionsOf } from "../model.js";
 import { chips, lastUse, none, regionLink, shortId, stateBadge } from "../parts.js";
 import { aliasStep, Plan, replicaStep } from "../plan.js";
-import { fitPolicy, formatPolicy } from "../policy-text.js";
-import { diffView } from "../policy-views.js";
+import { fitPolicy } from "../policy-text.js";
 import { alignCopies } from "./align-copies.js";
 import { copiesDiagram } from "./copies-diagram.js";
 
