@@ -30,6 +30,8 @@ pub struct TopologyDifference {
     pub region: String,
     /// What differs, and what to do.
     pub message: String,
+    /// The region whose callers use a load balancer with an outdated file, if that is the difference.
+    pub outdated_balancer: Option<String>,
 }
 
 /// The results for one context of `kmsctl.toml`.

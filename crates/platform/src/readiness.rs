@@ -1,6 +1,7 @@
 //! Whether the node is serving, and for which other regions, for the listeners that report it.
 
 use kms_domain::vocabulary::RegionName;
+use kms_proto::admin::v1::Balancer;
 use kms_proto::balancer::is_check_recent;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +11,13 @@ use tokio::sync::watch;
 
 /// How long a node reports a request for another region, or an outdated health check.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
+
+/// The most balancers that a node remembers, and the longest description of one. Anyone can send a check.
+const BALANCERS_MAX: usize = 64;
+const BALANCER_BYTES_MAX: usize = 400;
+
+/// The revision and the last check of each balancer, by its region and its machine.
+type Balancers = BTreeMap<(String, String), (String, Instant)>;
 
 /// Whether the node is serving requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,6 +39,7 @@ pub struct Readiness {
     outdated_check_at: Arc<Mutex<Option<Instant>>>,
     checked_at: Arc<Mutex<Option<Instant>>>,
     had_balancer: Arc<AtomicBool>,
+    balancers: Arc<Mutex<Balancers>>,
 }
 
 impl Default for Readiness {
@@ -44,6 +53,7 @@ impl Default for Readiness {
             outdated_check_at: Arc::default(),
             checked_at: Arc::default(),
             had_balancer: Arc::default(),
+            balancers: Arc::default(),
         }
     }
 }
@@ -88,9 +98,37 @@ impl Readiness {
 
     /// Records a check of whether the node serves keys. Only one with a balancer's headers makes the node expect
     /// more, because a person may also try the probe once.
-    pub fn record_balancer_check(&self, has_headers: bool) {
+    ///
+    /// A generated balancer sends the `description` `REGION REVISION HOST`.
+    pub fn record_balancer_check(&self, has_headers: bool, description: &str) {
         *self.checked_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         self.had_balancer.fetch_or(has_headers, Ordering::SeqCst);
+
+        let description = description.get(..BALANCER_BYTES_MAX).unwrap_or(description);
+        let mut words = description.split_whitespace().map(str::to_owned);
+        let [region, revision, host] = std::array::from_fn(|_| words.next().unwrap_or_default());
+
+        let mut balancers = self.balancers.lock().unwrap_or_else(PoisonError::into_inner);
+        balancers.retain(|_, (_, at)| is_check_recent(at.elapsed()));
+        balancers.remove(&(region.clone(), host.clone()));
+        if balancers.len() < BALANCERS_MAX {
+            balancers.insert((region, host), (revision, Instant::now()));
+        }
+    }
+
+    /// Returns the balancers that are checking the node.
+    pub fn balancers(&self) -> Vec<Balancer> {
+        let balancers = self.balancers.lock().unwrap_or_else(PoisonError::into_inner);
+        let running = balancers
+            .iter()
+            .filter(|(_, (_, at))| is_check_recent(at.elapsed()));
+        running
+            .map(|((region, host), (revision, _))| Balancer {
+                region: region.clone(),
+                revision: revision.clone(),
+                host: host.clone(),
+            })
+            .collect()
     }
 
     /// Returns the time since the last such check.

@@ -4,6 +4,7 @@
 //! own, because `kmsctl.toml` allows no unknown fields.
 
 use crate::files::read_toml;
+use crate::haproxy::balancer_file;
 use crate::seals::RegionSeals;
 use crate::topology::{Backup, Listener, Topology};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,9 @@ pub struct Expected {
     pub cluster: String,
     /// Whether every node must require approvals.
     pub approvals: bool,
+    /// The revision of each `haproxy.cfg`, by the region whose callers it serves. That region may be retired.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub balancers: BTreeMap<String, String>,
     /// The regions, ordered by name.
     pub regions: Vec<ExpectedRegion>,
 }
@@ -87,10 +91,16 @@ impl Expected {
             regions.push(ExpectedRegion::new(topology, out, name)?);
         }
 
+        let mut balancers = BTreeMap::new();
+        for name in topology.endpoints.keys() {
+            balancers.extend(balancer_file(topology, name)?.map(|file| (name.clone(), file.revision)));
+        }
+
         Ok(Self {
             revision: 0,
             cluster: topology.cluster.clone(),
             approvals: topology.approvals,
+            balancers,
             regions,
         })
     }

@@ -7,6 +7,7 @@
 mod checks;
 
 use crate::topology::{Balancer, Endpoint, Listener, Topology};
+use aws_lc_rs::digest;
 use checks::{Server, check_backends, checked_servers, servers};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -52,8 +53,37 @@ defaults
     default-server send-proxy-v2 init-addr libc,none
 ";
 
+/// Stands for a file's revision until the rest of the file is known.
+const REVISION: &str = "@REVISION@";
+
+/// The bytes of the digest that make a revision.
+const REVISION_BYTES: usize = 6;
+
+/// A generated configuration.
+pub(crate) struct BalancerFile {
+    pub(crate) text: String,
+    /// A digest of its settings. Its health checks report this, so that `kmsctl status` can find an outdated copy.
+    pub(crate) revision: String,
+}
+
+/// Returns the configuration for a region's shared host name. `None` if it has no balancer.
+pub(crate) fn balancer_file(topology: &Topology, region: &str) -> anyhow::Result<Option<BalancerFile>> {
+    let (Some(endpoint), Some(balancer)) = (topology.endpoints.get(region), &topology.balancer) else {
+        return Ok(None);
+    };
+    let text = haproxy_config(topology, region, endpoint, balancer)?;
+
+    let settings = Vec::from_iter(text.lines().filter(|line| !line.trim_start().starts_with('#')));
+    let digest = digest::digest(&digest::SHA256, settings.join("\n").as_bytes());
+    let revision = base16ct::lower::encode_string(&digest.as_ref()[..REVISION_BYTES]);
+    Ok(Some(BalancerFile {
+        text: text.replace(REVISION, &revision),
+        revision,
+    }))
+}
+
 /// Returns the complete configuration. Its names include the region, so one process can load several files.
-pub(crate) fn haproxy_config(
+fn haproxy_config(
     topology: &Topology,
     region: &str,
     endpoint: &Endpoint,

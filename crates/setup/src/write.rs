@@ -27,7 +27,7 @@ use crate::certificates::{
 };
 use crate::files::{private_folder, read_text, remove_if_present, write_private, write_public};
 use crate::generated::Generated;
-use crate::haproxy::haproxy_config;
+use crate::haproxy::balancer_file;
 use crate::inventory::Profile;
 use crate::kmip::KMIP;
 use crate::record::RegionRecord;
@@ -244,15 +244,13 @@ impl Writer<'_> {
 
     /// Writes the configuration of a region's load balancer, if it has one.
     fn balancer(&mut self, region: &str) -> anyhow::Result<()> {
-        let topology = self.topology;
-        let (Some(endpoint), Some(balancer)) = (topology.endpoints.get(region), &topology.balancer) else {
+        let Some(file) = balancer_file(self.topology, region)? else {
             return Ok(());
         };
 
         let folder = self.paths.out.join(region);
         private_folder(&folder)?;
-        let text = haproxy_config(topology, region, endpoint, balancer)?;
-        self.write_if_changed(&folder.join("haproxy.cfg"), &text)
+        self.write_if_changed(&folder.join("haproxy.cfg"), &file.text)
     }
 
     /// Generates a region's root key file if it is missing, and copies it to the folders of its nodes.

@@ -110,6 +110,7 @@ impl AdminCall {
             stand_in_partners: self.replication.stand_in_partners(state).into_iter().collect(),
             balancer_outdated: self.readiness.has_outdated_balancer(),
             balancer_check_age_ms: self.readiness.balancer_check_age().map(milliseconds),
+            balancers: self.readiness.balancers(),
             balancer_silent: self.readiness.has_silent_balancer(),
             http_port: self
                 .config

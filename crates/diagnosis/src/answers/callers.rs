@@ -167,7 +167,7 @@ pub(crate) fn stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<S
             .any(|(_, health)| health.standing_in_for.contains(&region.name));
         StandIn {
             region: partner.name.clone(),
-            serving: has_calls || (has_balancer && is_checked(partner)),
+            serving: has_calls || (has_balancer && is_checked(partner, region)),
         }
     });
     candidates.min_by_key(|candidate| !candidate.serving)
@@ -267,10 +267,15 @@ fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Ve
     partners
 }
 
-fn is_checked(region: &Region<'_>) -> bool {
-    balancer_check_age_ms(region)
+/// Whether a balancer for the callers of `region` checks `site`. One that does not describe itself may be anyone's.
+fn is_checked(site: &Region<'_>, region: &Region<'_>) -> bool {
+    let is_recent = balancer_check_age_ms(site)
         .map(Duration::from_millis)
-        .is_some_and(is_check_recent)
+        .is_some_and(is_check_recent);
+    let balancers = || site.node_health().flat_map(|(_, health)| &health.balancers);
+    let has_only_others = balancers().next().is_some()
+        && balancers().all(|balancer| !balancer.region.is_empty() && balancer.region != region.name);
+    is_recent && !has_only_others
 }
 
 /// Why the callers of `region` may not be moved to its other nodes, or to `partners`.
@@ -280,9 +285,12 @@ fn missing_route(
     partners: &[&Region<'_>],
 ) -> Option<&'static str> {
     let endpoints = http_endpoints(topology, region);
-    let reason = if partners.is_empty() && !is_checked(region) {
+    let mut differences = topology.observations.differences.iter();
+    let reason = if partners.is_empty() && !is_checked(region, region) {
         "no balancer checks it"
-    } else if !is_checked(region) || !partners.iter().all(|partner| is_checked(partner)) {
+    } else if differences.any(|difference| difference.outdated_balancer.as_ref() == Some(&region.name)) {
+        "its load balancer has an outdated file"
+    } else if !is_checked(region, region) || !partners.iter().all(|partner| is_checked(partner, region)) {
         plural(
             partners.len(),
             "no balancer checks both regions",

@@ -356,7 +356,11 @@ fn suggest_failover(
     let has_majority = (up.len() + 1) * 2 > members.len() + 1;
     if has_majority {
         arguments.extend(["--to", &successor.name]);
-        let advice = match serving_stand_in(topology, region) {
+        let advice = match stand_in(topology, region) {
+            Some(partner) if !partner.serving => {
+                "A failover moves no callers. First check that their load balancers run, and have the current \
+                 haproxy.cfg. Fail over only if changes cannot wait: a failover cannot be cancelled."
+            }
             Some(_) => {
                 "Bring the region back. Fail over only if such changes cannot wait: a failover cannot be cancelled."
             }

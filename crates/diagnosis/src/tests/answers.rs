@@ -1,7 +1,7 @@
 //! Each answer is safe only while all of its evidence is present.
 
 use kms_proto::admin::v1::{
-    BackupChecks, ContinuousBackup, NodeHealth, NodeSeals, OutageForecast, SealStatus,
+    BackupChecks, Balancer, ContinuousBackup, NodeHealth, NodeSeals, OutageForecast, SealStatus,
 };
 
 use super::{AP, EU, US, World};
@@ -51,6 +51,25 @@ fn expect(world: &World, question: Question, outcome: Outcome, text: &str) {
         found.is_some_and(|answer| answer.outcome == outcome && answer.text.contains(text)),
         "{answers:#?}"
     );
+}
+
+#[test]
+fn partner_counts_only_if_the_regions_own_balancer_checks_it() {
+    let balancer = |region: &str| Balancer {
+        region: region.to_owned(),
+        ..Balancer::default()
+    };
+    let mut world = protected();
+    world.health(EU, |health| health.balancers = vec![balancer(EU)]);
+    expect(&world, LoseRegion, Unknown, "no balancer checks both regions");
+
+    // A balancer that setup has not generated names no region.
+    for region in [US, ""] {
+        world.health(EU, |health| {
+            health.balancers = vec![balancer(EU), balancer(region)]
+        });
+        expect(&world, LoseRegion, Safe, "applications continue at eu-west-1");
+    }
 }
 
 #[test]

@@ -22,6 +22,9 @@ const NODES_IN_USE: &str = "x-concord-nodes-in-use";
 /// `eu-west-1=3,ap-southeast-1=0`.
 const LOST_AT: &str = "x-concord-lost-at";
 
+/// The header in which a generated load balancer names its region, the revision of its file, and its machine.
+const BALANCER: &str = "x-concord-balancer";
+
 /// How long one probe waits for a catch-up.
 const CATCH_UP_WAIT_MAX: Duration = Duration::from_millis(300);
 
@@ -113,19 +116,19 @@ fn peer_wait_limit(uri: &Uri) -> Option<Duration> {
 /// Also fails while the region may lack revocations. `/readyz` must not, because operators and peers have to reach such
 /// a region. The headers can only fail their own probe or affect status, so they need no authentication.
 async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (StatusCode, &'static str) {
-    if let Some(node) = probed.node() {
-        node.readiness
-            .record_balancer_check(headers.contains_key(NODES_IN_USE));
-    }
-
-    let Some(node) = serving_keys(&probed) else {
-        return response(false);
-    };
     let header = |name| {
         headers
             .get(name)
             .and_then(|value| value.to_str().ok())
             .unwrap_or_default()
+    };
+    if let Some(node) = probed.node() {
+        node.readiness
+            .record_balancer_check(headers.contains_key(NODES_IN_USE), header(BALANCER));
+    }
+
+    let Some(node) = serving_keys(&probed) else {
+        return response(false);
     };
     let is_checked = |partner: &RegionName| {
         !header(NODES_IN_USE).is_empty() && header(LOST_AT).contains(&format!("{partner}="))

@@ -2,6 +2,7 @@
 //!
 //! `endpoint` is the region whose file is generated. It prefixes the names of all sections.
 
+use super::REVISION;
 use crate::topology::{Listener, Topology, host_and_port};
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -77,7 +78,7 @@ pub(super) fn checked_servers(
         })
         .collect();
     let headers = format!(
-        r"X-Concord-Nodes-In-Use: %[be_name,nbsrv]\r\nX-Concord-Lost-At: {}\r\n",
+        r"X-Concord-Nodes-In-Use: %[be_name,nbsrv]\r\nX-Concord-Lost-At: {}\r\nX-Concord-Balancer: {endpoint} {REVISION} %[hostname]\r\n",
         reports.join(",")
     );
     Ok(format!(

@@ -246,6 +246,37 @@ async fn balancer_uses_a_region_once_its_names_resolve() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_fails_while_a_balancer_has_a_former_address_of_the_partner() -> anyhow::Result<()> {
+    isolated_with_tools(async || {
+        let mut site = Site::start(Layout::TWO_SITES).await?;
+        site.retry("kmsctl status -o json > status && ! grep topology_differs status")
+            .await?;
+
+        site.run(
+            "sed '/^regions.eu-west-1/s/:7[0-9]*/:7900/' topology.toml > former.toml
+             kmsctl setup former.toml --out former",
+        )
+        .await?;
+        site.start_haproxy("former")?;
+        site.retry(
+            "if kmsctl status -o json > status; then false; fi
+             grep 'runs with another file than us-east-1/haproxy.cfg' status
+             grep 'its load balancer has an outdated file' status
+             kmsctl setup apply topology.toml --out prod --dry-run -o json > plan || true
+             grep 'reload HAProxy' plan",
+        )
+        .await?;
+
+        site.start_haproxy("prod")?;
+        site.retry("kmsctl status -o json > status && ! grep -e topology_differs -e outdated status")
+            .await?;
+        site.passed();
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_reports_a_balancer_or_a_node_that_was_left_out() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout {

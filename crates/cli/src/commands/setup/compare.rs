@@ -3,6 +3,7 @@
 //! `setup apply --dry-run` prints its result, `setup apply` makes its calls and prints the rest, and `status`
 //! reports it as `topology_differs`.
 
+mod balancers;
 mod files;
 mod members;
 mod seals;
@@ -52,6 +53,8 @@ pub(super) enum Action {
     Restart,
     /// A load balancer has to start.
     Balancer,
+    /// The load balancers for this region's callers need their current file.
+    ReloadBalancer(String),
     /// An operator has to follow the message.
     Manual(Manual),
 }
@@ -92,7 +95,7 @@ impl Action {
             Self::Generate => "Generate",
             Self::Install => "Install",
             Self::Restart => "Restart",
-            Self::Balancer => "Balancer",
+            Self::Balancer | Self::ReloadBalancer(_) => "Balancer",
             Self::Manual(_) => "Manual",
         }
     }
@@ -203,5 +206,6 @@ pub(super) fn compare(expected: &Expected, observed: &Observed<'_>) -> Vec<Diffe
         let name = &region.expected.name;
         differences.extend(found.into_iter().map(|difference| difference.in_region(name)));
     }
+    differences.extend(balancers::compare(expected, &regions));
     differences
 }

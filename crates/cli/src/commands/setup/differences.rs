@@ -114,6 +114,7 @@ pub(in crate::commands) fn for_status(
                     "{error}. Copy {} from the output of `kmsctl setup` again.",
                     expected::FILE
                 ),
+                outdated_balancer: None,
             });
             return unreadable.collect();
         }
@@ -134,6 +135,10 @@ pub(in crate::commands) fn for_status(
         cluster: expected.cluster.clone(),
         region: difference.region.unwrap_or_default(),
         message: difference.message,
+        outdated_balancer: match difference.action {
+            Action::ReloadBalancer(region) => Some(region),
+            _ => None,
+        },
     });
     reported.collect()
 }

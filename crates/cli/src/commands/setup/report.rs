@@ -87,7 +87,7 @@ impl Report {
         // once the nodes are ready.
         let of_nodes = differences
             .iter()
-            .filter(|difference| difference.action != Action::Balancer);
+            .filter(|difference| !matches!(difference.action, Action::Balancer | Action::ReloadBalancer(_)));
         let messages: Vec<&String> = of_nodes.map(|difference| &difference.message).collect();
         let is_ready = messages.is_empty();
         let warnings: Vec<&String> = self.warnings.iter().chain(messages).collect();
