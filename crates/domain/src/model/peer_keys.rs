@@ -40,7 +40,7 @@ pub struct PeerKey {
     /// See [`QueuedChange::requested`](super::parcels::QueuedChange::requested).
     pub requested: u64,
     /// In a stored record, the partner's last change in the parcel that has changed these settings or ended a grant.
-    /// A restored partner can tell from it whether the record is newer than its own state.
+    /// It shows a restored partner whether the record is newer than its own state.
     pub as_of: u64,
 }
 

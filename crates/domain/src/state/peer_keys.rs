@@ -6,6 +6,7 @@ use crate::model::grant::Grant;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::Role;
 use crate::model::peer_keys::{KeyChange, PeerKey};
+use crate::model::policy_text::PolicyText;
 use crate::model::setting::Value;
 use crate::vocabulary::{GrantId, KeyArn, KeyOrigin, RegionName, Timestamp};
 use std::borrow::Cow;
@@ -16,6 +17,14 @@ impl Key {
     /// Whether each copy of the key has settings of its own.
     pub(crate) fn has_regional_settings(&self) -> bool {
         self.name.key_id.is_multi_region() && self.kmip.is_none()
+    }
+
+    /// The policy that a dispute keeps in force beside the current one.
+    pub(crate) fn disputed_policy(&self) -> Option<&PolicyText> {
+        self.disputes().iter().find_map(|dispute| match &dispute.value {
+            Some(Value::Policy(policy)) => Some(policy),
+            _ => None,
+        })
     }
 
     /// Whether the copy is disabled, and would be enabled again together with all linked copies.
@@ -51,7 +60,9 @@ impl PeerKey {
         }
         if let Some(policy) = change.policy.as_ref().filter(|_| change.replaces(&self.policy)) {
             changed.policy = policy.clone();
-            changed.disputed_policy = None;
+            changed
+                .disputed_policy
+                .take_if(|disputed| change.replaces(disputed));
         }
         changed
     }
@@ -153,10 +164,7 @@ impl State {
             deletion: key.deletion,
             usable_until,
             policy: key.policy.clone(),
-            disputed_policy: key.disputes().iter().find_map(|dispute| match &dispute.value {
-                Some(Value::Policy(policy)) => Some(policy.clone()),
-                _ => None,
-            }),
+            disputed_policy: key.disputed_policy().cloned(),
             tags: key.tags.clone(),
             aliases: self.aliases_of_key(&key.name).cloned().collect(),
             is_linked: key.link_in_force().is_some(),

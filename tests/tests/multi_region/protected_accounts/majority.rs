@@ -208,7 +208,11 @@ async fn both_policies_hold_if_a_lost_site_and_its_successor_replaced_one() -> a
     disputes::deny(&sites, OWNER, &key, "kms:Encrypt").await?;
     sites.swap_owner_for_others().await?;
     sites.promote().await?;
-    disputes::deny(&sites, STAND_IN, &key, "kms:GenerateDataKey").await?;
+
+    // The second change replaces only the first, although it finds the dispute that the first has caused.
+    for action in ["kms:ReEncryptTo", "kms:GenerateDataKey"] {
+        disputes::deny(&sites, STAND_IN, &key, action).await?;
+    }
 
     sites.launch(LOST)?;
     let calls = [("Encrypt", encrypt(&key)), ("GenerateDataKey", data_key)];
@@ -227,7 +231,8 @@ async fn both_policies_hold_if_a_lost_site_and_its_successor_replaced_one() -> a
         .only_refuses(STAND_IN, &sites.caller, calls[1].clone(), RETRYABLE)
         .await?;
 
-    sites.kmsctl(&format!("-c {LOST} disaster discard {key} --yes"))?;
+    // Only the returning region has the dispute, and the ARN leads there.
+    sites.kmsctl(&format!("-c {SUCCESSOR} disaster discard {key} --yes"))?;
     for route in [OWNER, STAND_IN] {
         sites
             .expect(route, "Encrypt", encrypt(&key), "CiphertextBlob")

@@ -30,7 +30,7 @@ pub(crate) fn handle(state: &State, command: &ChangePeerKey) -> Outcome {
 }
 
 /// Applies the changes in a partner's parcel. They belong to the parcel's own log entry, because two nodes may be applying
-/// parcels at once, and an older change must not follow a newer one.
+/// parcels concurrently, and an older change must not follow a newer one.
 pub(super) fn apply_sent(
     state: &State,
     parcel: &AcceptParcel,
@@ -87,9 +87,10 @@ fn record_call(state: &State, command: &ChangePeerKey, changes: &mut Changes) ->
     if let Some(policy) = &command.change.policy {
         change.policy = Some(policy.clone());
 
-        // The region's own policy must stay in the list, however often it is replaced here.
-        change.replaced_policies.truncate(REPLACED_POLICIES_MAX - 2);
-        for replaced in [&stored.policy, &current.policy] {
+        // The region's own policies must stay in the list, however often they are replaced here.
+        change.replaced_policies.truncate(REPLACED_POLICIES_MAX - 3);
+        let known = [&stored.policy, &current.policy];
+        for replaced in known.into_iter().chain(&stored.disputed_policy) {
             if !change.replaces(replaced) {
                 change.replaced_policies.push(KeyChange::checksum(replaced));
             }
@@ -161,10 +162,20 @@ fn change_own_copy(
             policy: policy.clone(),
             ..key.clone()
         };
-        if own.link_in_force().is_none() && check_text_bytes(&with_policy).is_ok() {
+
+        // A policy that the callers did not know of stays in force, but only one can be disputed.
+        let is_current_unknown = !change.replaces(&own.policy);
+        let is_disputed_unknown = own
+            .disputed_policy()
+            .is_some_and(|disputed| !change.replaces(disputed));
+        let has_room = check_text_bytes(&with_policy).is_ok() && !(is_current_unknown && is_disputed_unknown);
+
+        if own.link_in_force().is_none() && has_room {
             key = with_policy;
-            key.close_disputes(&Setting::Policy);
-            if !change.replaces(&own.policy) {
+            if !is_disputed_unknown {
+                key.close_disputes(&Setting::Policy);
+            }
+            if is_current_unknown {
                 dispute_policy(state, own, &mut key);
             }
         } else {

@@ -21,7 +21,7 @@ impl State {
         self.exchanges.get(partner).map_or(0, |row| row.newest)
     }
 
-    /// Tells a state that has just been restored how to treat its partners' records. `later` are the exchanges of a later
+    /// Sets how a state that has just been restored treats its partners' records. `later` are the exchanges of a later
     /// state whose revocations the restore has listed: an item that the operator discards must not return from a record.
     pub fn prepare_comparison(&mut self, is_newest_source: bool, later: Vec<Arc<Exchange>>) {
         let region = self.region().filter(|_| self.has_parcels());
@@ -100,6 +100,13 @@ impl State {
                 restored: own.policy.clone(),
                 later: record.policy.clone(),
             }));
+        }
+
+        if record.disputed_policy.is_some() && record.disputed_policy.as_ref() != own.disputed_policy() {
+            found.push(Revocation::Manual(format!(
+                "Check the policy of key {}: a second, disputed policy also applied to it, and the audit trail has that one",
+                own.name
+            )));
         }
 
         let aliases = self.aliases_of_key(&own.name);
