@@ -86,7 +86,7 @@ impl AdminCall {
     }
 
     /// A node without a quorum admits an operator whose certificate may be revoked. It finds out once it has one.
-    async fn check_certificate(&self) -> Result<(), OperationError> {
+    pub(crate) async fn await_missed_revocations(&self) -> Result<(), OperationError> {
         if self.missed_lists.is_some() && self.raft.view().state.region().is_some() {
             Box::pin(self.view()).await?;
         }
@@ -109,7 +109,7 @@ impl AdminCall {
         parameters: &impl Message,
         decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<Authorized>, OperationError> {
-        self.check_certificate().await?;
+        self.await_missed_revocations().await?;
         let change = ChangeRequest {
             call: &*self.call,
             request: request_key(&self.call, parameters),
@@ -130,7 +130,7 @@ impl AdminCall {
         &self,
         decide: impl Fn(&Authorized) -> Result<AuthorizedChange, OperationError>,
     ) -> Result<AppliedChange<Authorized>, OperationError> {
-        self.check_certificate().await?;
+        self.await_missed_revocations().await?;
         let change = ChangeRequest {
             call: &*self.call,
             request: unique_request_key(&self.call, &()),

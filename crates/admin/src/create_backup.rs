@@ -19,6 +19,7 @@ pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<v1::BackupPiece, Statu
 impl AdminCall {
     /// Starts a backup that contains every acknowledged change.
     pub(crate) async fn create_backup(&self, _: v1::CreateBackupRequest) -> Result<Pieces, OperationError> {
+        self.await_missed_revocations().await?;
         let creator = BackupCreator::new(&self.raft, &self.keyring, self.seals.store(), &self.clock);
         let pieces = creator.begin(Instant::now() + QUORUM_TIMEOUT).await?;
         Ok(Box::pin(stream::unfold(pieces, |mut pieces| async move {

@@ -22,6 +22,8 @@ impl AdminCall {
         request: v1::AddNodeRequest,
     ) -> Result<v1::AddNodeResponse, OperationError> {
         let new = required_node(request.node)?;
+        self.await_missed_revocations().await?;
+
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let report_at = self
             .progress_token
@@ -38,6 +40,8 @@ impl AdminCall {
         request: v1::SetNodeAddressRequest,
     ) -> Result<v1::SetNodeAddressResponse, OperationError> {
         let moved = required_node(request.node)?;
+        self.await_missed_revocations().await?;
+
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.set_address(&moved, deadline).await?;
         let members = members(&self.raft.status());
@@ -66,6 +70,8 @@ impl AdminCall {
         &self,
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::RemoveNodeResponse, OperationError> {
+        self.await_missed_revocations().await?;
+
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.remove_node(request.node_id, deadline).await?;
         let members = members(&self.raft.status());
@@ -77,6 +83,8 @@ impl AdminCall {
         &self,
         request: v1::TransferLeaderRequest,
     ) -> Result<v1::TransferLeaderResponse, OperationError> {
+        self.await_missed_revocations().await?;
+
         let target = match request.target_node_id {
             Some(target) => target,
             None => most_up_to_date_voter(&self.raft)?,
