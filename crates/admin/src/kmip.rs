@@ -228,7 +228,7 @@ fn reactivation(state: &State, name: KeyName, now: Timestamp) -> Result<Command,
 }
 
 /// Returns the requested account, or else the only active one.
-fn active_account(state: &State, requested: Option<&str>) -> Result<AccountId, OperationError> {
+pub(crate) fn active_account(state: &State, requested: Option<&str>) -> Result<AccountId, OperationError> {
     let requested: Option<AccountId> = requested.map(|id| parse_field("account_id", id)).transpose()?;
     let mut matching = state.accounts().filter(|account| {
         account.status == AccountStatus::Active && requested.is_none_or(|id| id == account.id)

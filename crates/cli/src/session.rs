@@ -156,35 +156,37 @@ impl Session {
         self.kms_at(name, context, None)
     }
 
-    /// Returns a connection to the admin listeners of the selected context. `--timeout` overrides `timeout`.
-    /// A change to an identity goes on to its home region, unless `--endpoint` says where it must go.
+    /// Like [`Self::admin_here`], but a change to an identity is sent to its home region.
     pub(crate) fn admin(&self, timeout: Duration) -> Result<Connection, Failure> {
-        let (name, context) = self.context()?;
-        let connection = self.admin_at(name, context, self.options.endpoint.as_ref(), timeout)?;
-
         let session = self.clone();
         let connect = Box::new(move |region: &str| session.admin_in(region, timeout));
-        let regions = self
-            .config
-            .contexts
-            .iter()
-            .map(|(name, context)| region_of(name, context).to_owned());
-        Ok(connection.following_homes(regions, connect))
+        let regions = self.config.contexts.keys().cloned();
+        Ok(self.admin_here(timeout)?.following_homes(regions, connect))
+    }
+
+    /// Returns a connection to the admin listeners of the selected context. `--timeout` overrides `timeout`.
+    pub(crate) fn admin_here(&self, timeout: Duration) -> Result<Connection, Failure> {
+        let (name, context) = self.context()?;
+        self.admin_at(name, context, self.options.endpoint.as_ref(), timeout)
     }
 
     /// Returns a connection to another region of the selected context's cluster, for a change that only that region can
     /// make. `None` if no context leads there, or if `--endpoint` was given.
     pub(crate) fn admin_in(&self, region: &str, timeout: Duration) -> Option<Connection> {
-        let (_, selected) = self.context().ok().filter(|_| !self.has_endpoint())?;
+        let (selected_name, selected) = self.context().ok().filter(|_| !self.has_endpoint())?;
+        let context = self.config.contexts.get(region)?;
 
-        // Another cluster can have a region of the same name, but not the same authority and operator.
-        let (name, context) = self.config.contexts.iter().find(|(name, context)| {
-            region_of(name, context) == region
-                && context.admin_server_ca == selected.admin_server_ca
-                && context.admin_certificate == selected.admin_certificate
-        })?;
+        // Another cluster can have a region of the same name, but not the same authority and operator. A copy that
+        // was restored for practice has both, so only contexts that are named after their regions count.
+        let is_same_cluster = context.admin_server_ca == selected.admin_server_ca
+            && context.admin_certificate == selected.admin_certificate
+            && region_of(selected_name, selected) == selected_name
+            && region_of(region, context) == region;
+        if !is_same_cluster {
+            return None;
+        }
 
-        let connection = self.admin_at(name, context, None, timeout).ok()?;
+        let connection = self.admin_at(region, context, None, timeout).ok()?;
         Some(self.noted(
             connection,
             format!("note: {region} manages this, and has made the change"),

@@ -6,6 +6,7 @@
 
 use super::Subject;
 use crate::identities::parse_field;
+use crate::kmip::active_account;
 use crate::proxy_stores::key_id_in;
 use crate::recovery::{disputes, lost_revocations};
 use kms_domain::State;
@@ -117,14 +118,13 @@ pub(super) fn add_kmip_device(request: &v1::AddKmipDeviceRequest, state: &State)
     let account = account_id
         .as_ref()
         .map_or_else(|| "the only account".to_owned(), |id| format!("account {id:?}"));
-    in_account(
-        state,
-        account_id.as_deref().unwrap_or_default(),
-        format!(
-            "Let the holder of the certificate {fingerprint:?}, as user {user_name:?}, read, change and destroy every KMIP \
+    if let Ok(id) = active_account(state, account_id.as_deref()) {
+        state.check_not_managed_elsewhere(IdentityId::Account(id))?;
+    }
+    always(format!(
+        "Let the holder of the certificate {fingerprint:?}, as user {user_name:?}, read, change and destroy every KMIP \
          object in scope {scope:?} of {account}."
-        ),
-    )
+    ))
 }
 
 pub(super) fn recover_key(request: &v1::RecoverKeyRequest, _: &State) -> Subject {

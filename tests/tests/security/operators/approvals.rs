@@ -65,6 +65,11 @@ async fn change_to_an_identity_reaches_its_home_with_one_approval() -> anyhow::R
     alice.run(&disable)?;
     assert_eq!(status_at_home()?, "Inactive");
 
+    // The home does not know which keys the account has in the selected region.
+    let deletion = alice.kmsctl(&format!("-c {EU} accounts delete {ACCOUNT} --yes"))?;
+    let refusal = String::from_utf8(deletion.stderr)?;
+    assert!(!deletion.status.success() && refusal.contains(US), "{refusal}");
+
     // Only the home asks for an approval, because another region's would be worthless there.
     opt_in(&cluster, US).await?;
     opt_in(&cluster, EU).await?;

@@ -203,7 +203,9 @@ async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Fa
     let request = DeleteAccountRequest {
         account_id: account_id.to_owned(),
     };
-    let response = session.admin(TIMEOUT)?.call(request).await?;
+
+    // A region looks only for its own keys, so another must not make this change for the selected one.
+    let response = session.admin_here(TIMEOUT)?.call(request).await?;
     show(session, response.account)
 }
 

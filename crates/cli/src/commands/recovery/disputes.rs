@@ -103,7 +103,11 @@ pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: b
     arns.dedup();
     settle_each(session, &arns, selection.setting.as_deref(), adopt).await?;
 
-    let left = fetch(session).await?.disputes;
+    // The selected region may not have heard yet of what another has just settled.
+    let mut left = fetch(session).await?.disputes;
+    if selection.setting.is_none() && !selection.all_disputes {
+        left.retain(|dispute| dispute.replaced || !arns.iter().any(|arn| concerns(dispute, arn)));
+    }
     let value = json!({ "Settled": arns, "Disputes": to_json(&left) });
     output::print(session.format(), &value, || {
         format!(
@@ -123,7 +127,7 @@ pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: b
 }
 
 /// Settles each resource in the region that manages it. Continues with the other resources when the service rejects one,
-/// and asks for all approvals at once.
+/// and asks for all approvals together.
 pub(crate) async fn settle_each(
     session: &Session,
     arns: &[String],
@@ -140,9 +144,8 @@ pub(crate) async fn settle_each(
             setting: setting.map(str::to_owned),
             adopt,
         };
-        let listed = open.disputes.iter().find(|dispute| dispute.arn == *arn);
-        let elsewhere = listed.filter(|dispute| dispute.managing_region != open.region);
-        let manager = elsewhere.and_then(|dispute| session.admin_in(&dispute.managing_region, TIMEOUT));
+        let elsewhere = managing_region(&open, arn).filter(|region| *region != open.region);
+        let manager = elsewhere.and_then(|region| session.admin_in(region, TIMEOUT));
 
         match manager.as_ref().unwrap_or(&connection).call(request).await {
             Ok(_) => {}
@@ -161,6 +164,19 @@ pub(crate) async fn settle_each(
         return Err(Failure::ApprovalRequired(unapproved));
     }
     failures.pop().map_or(Ok(()), Err)
+}
+
+/// The region that can settle the disputes of `arn`. Those of an unlinked key exist only in the region of its ARN.
+fn managing_region<'a>(open: &'a ListDisputesResponse, arn: &'a str) -> Option<&'a str> {
+    match open.disputes.iter().find(|dispute| concerns(dispute, arn)) {
+        Some(dispute) => Some(&dispute.managing_region),
+        None => arn.split(':').nth(3),
+    }
+}
+
+/// Whether a dispute concerns the resource of `arn`, or another region's copy of it.
+fn concerns(dispute: &Dispute, arn: &str) -> bool {
+    dispute.arn.split(':').skip(4).eq(arn.split(':').skip(4))
 }
 
 #[cfg(test)]
