@@ -87,7 +87,8 @@ impl AdminCall {
         let approval = Approval::decode(&markers, given).filter(|approval| approval.subject == subject);
         let Some(approval) = approval else {
             return refuse(
-                "the approval is for another action, or a resolution has passed since: request a new one"
+                "the approval is for another action, or a resolution or a certificate's revocation has cancelled it: \
+                 request a new one"
                     .into(),
             );
         };

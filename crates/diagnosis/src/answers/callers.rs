@@ -267,7 +267,7 @@ fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Ve
     partners
 }
 
-/// Whether a balancer for the callers of `region` checks `site`. One that does not describe itself may be anyone's.
+/// Whether a balancer for the callers of `region` checks `site`. One that does not describe itself may serve any region.
 fn is_checked(site: &Region<'_>, region: &Region<'_>) -> bool {
     let is_recent = balancer_check_age_ms(site)
         .map(Duration::from_millis)

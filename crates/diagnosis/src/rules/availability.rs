@@ -358,8 +358,8 @@ fn suggest_failover(
         arguments.extend(["--to", &successor.name]);
         let advice = match stand_in(topology, region) {
             Some(partner) if !partner.serving => {
-                "A failover moves no callers. First check that their load balancers run, and have the current \
-                 haproxy.cfg. Fail over only if changes cannot wait: a failover cannot be cancelled."
+                "A failover does not redirect callers. If they use load balancers, first check that those are running \
+                 the current haproxy.cfg. Fail over only if changes cannot wait: a failover cannot be cancelled."
             }
             Some(_) => {
                 "Bring the region back. Fail over only if such changes cannot wait: a failover cannot be cancelled."

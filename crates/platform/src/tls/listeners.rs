@@ -76,7 +76,7 @@ impl ListenerTls {
         kept
     }
 
-    /// Begins the wait of a call for the lists that a starting node has missed. `None` if the node has them.
+    /// Notes that a call has arrived before the lists that a starting node has missed. `None` if the node has them.
     pub fn missed_lists(&self) -> Option<MissedLists> {
         let is_finished = *self.first_fetch.borrow() == FirstFetch::Finished;
         (!is_finished).then(|| MissedLists {

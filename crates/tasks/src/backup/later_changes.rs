@@ -60,8 +60,8 @@ impl LaterChanges {
     /// Records that the store has a readable history whose revocations cannot be listed. An operator must look at those.
     pub(super) fn add_other_history(&mut self, history: impl Display) {
         self.other_histories.push(Revocation::Manual(format!(
-            "Look for revocations in the audit trail, because the restore could not check the whole backup \
-             store: {history} belongs to another incarnation"
+            "Look for revocations in the audit trail before you settle this item, because callers may have used a later \
+             restore: another incarnation wrote to the backup store ({history})"
         )));
     }
 

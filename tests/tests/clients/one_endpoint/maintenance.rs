@@ -260,7 +260,7 @@ async fn status_fails_while_a_balancer_has_a_former_address_of_the_partner() -> 
         site.start_haproxy("former")?;
         site.retry(
             "if kmsctl status -o json > status; then false; fi
-             grep 'runs with another file than us-east-1/haproxy.cfg' status
+             grep 'is not running your us-east-1/haproxy.cfg' status
              grep 'its load balancer has an outdated file' status
              kmsctl setup apply topology.toml --out prod --dry-run -o json > plan || true
              grep 'reload HAProxy' plan",

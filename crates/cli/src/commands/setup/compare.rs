@@ -206,6 +206,11 @@ pub(super) fn compare(expected: &Expected, observed: &Observed<'_>) -> Vec<Diffe
         let name = &region.expected.name;
         differences.extend(found.into_iter().map(|difference| difference.in_region(name)));
     }
-    differences.extend(balancers::compare(expected, &regions));
+
+    // The balancers must not be told to install older files.
+    let is_outdated = |difference: &Difference| difference.action == Action::Manual(Manual::UpdateTopology);
+    if !differences.iter().any(is_outdated) {
+        differences.extend(balancers::compare(expected, &regions));
+    }
     differences
 }

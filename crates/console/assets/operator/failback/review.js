@@ -10,7 +10,7 @@ import { kmsctl, read } from "../api.js";
 import { change } from "../change.js";
 
 /**
- * Whether the region can make some of a key's changes again by itself. Only the key's owner can repeat the others.
+ * Whether the region can make some of a key's changes again without help. Only the key's owner can repeat the others.
  * @param {RolledBack} row
  */
 function canApply({ RotationPeriodDays, ReplicaRegions }) {

@@ -31,13 +31,13 @@ const LEAVE_AFTER: Duration = Duration::from_millis(600);
 /// How often a waiting change is examined.
 const WAITING_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The existing keys and grants that are queued together for a new peer.
+/// The existing keys and grants that are queued together for a new partner.
 const KEYS_PER_COMMAND: usize = 512;
 
 /// How many bytes of new parcels the other members get before a few large ones replace them.
 const BYTES_PER_COMPACTION: usize = 32 << 20;
 
-/// The least size that a parcel counts for, so that a compaction follows at most 1,024 of them.
+/// Each parcel counts as at least this size, so that a compaction follows at most 1,024 of them.
 const COUNTED_BYTES_MIN: usize = 32 << 10;
 
 /// Tracks how long the changes up to some number have been waiting.

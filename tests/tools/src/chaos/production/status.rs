@@ -206,6 +206,7 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
             for node in cluster.nodes_of(region) {
                 operator.installation.install(&node)?;
             }
+            operator.installation.update_clients()?;
             Vec::from_iter((problem.code == "topology_differs").then(|| APPLY.to_owned()))
         }
         "seal_failing" => {

@@ -1,4 +1,4 @@
-//! Finds the generated load balancers that run with another file than the topology yields.
+//! Finds the generated load balancers that are not running the file that the topology yields.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +29,9 @@ pub(super) fn compare(expected: &Expected, regions: &[Region<'_>]) -> Vec<Differ
 
     let differences = outdated.into_iter().map(|(name, (site, hosts))| {
         let message = format!(
-            "the load balancer of {name} on {} runs with another file than {name}/haproxy.cfg. Install that file there, \
-             and reload HAProxy.",
+            "the load balancer of {name} on {} is not running your {name}/haproxy.cfg. If someone has run \
+             `kmsctl setup` since you got your files, get the current ones. Otherwise, install that file there, and \
+             reload HAProxy.",
             Vec::from_iter(hosts).join(", ")
         );
         Difference::new(Action::ReloadBalancer(name.to_owned()), message).in_region(site)
