@@ -149,6 +149,7 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
 mod tests {
     use super::*;
     use kms_keyring::testing::bootstrapped_state;
+    use kms_platform::readiness::Readiness;
 
     fn reason(status: ReadinessStatus) -> String {
         match status {
