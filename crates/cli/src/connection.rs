@@ -74,7 +74,7 @@ pub(crate) struct Connection {
     timeout: Duration,
     invocation_id: Option<String>,
     fallback: Fallback,
-    homes: Option<Homes>,
+    homes: Option<Box<Homes>>,
 }
 
 /// One listener, connected when first needed.
@@ -273,11 +273,9 @@ impl Connection {
 
         loop {
             match self.send_unary(&call).await {
-                Err(Failure::Service {
-                    cause: Some(cause),
-                    message,
-                    ..
-                }) if cause == CAUSE_IN_PROGRESS => print_stderr(&message),
+                Err(Failure::Service { details, message, .. }) if details.has_cause(CAUSE_IN_PROGRESS) => {
+                    print_stderr(&message)
+                }
                 result => return result,
             }
         }

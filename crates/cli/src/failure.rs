@@ -14,6 +14,22 @@ use crate::approval::{self, ApprovalRequest};
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 
+/// The metadata of a service's error.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    /// The typed cause, if the service sent one.
+    pub(crate) cause: Option<String>,
+    /// The region that must make the change instead, if the service named one.
+    pub(crate) home_region: Option<String>,
+}
+
+impl Details {
+    /// Whether the typed cause is `cause`.
+    pub(crate) fn has_cause(&self, cause: &str) -> bool {
+        self.cause.as_deref() == Some(cause)
+    }
+}
+
 /// The reason why a command failed.
 #[derive(Debug, Error)]
 pub(crate) enum Failure {
@@ -30,10 +46,8 @@ pub(crate) enum Failure {
         exception: String,
         /// The service's message.
         message: String,
-        /// The typed cause in the error's metadata, if the service sent one.
-        cause: Option<String>,
-        /// The region that must make the change instead, if the service named one.
-        home_region: Option<String>,
+        /// What the error's metadata says.
+        details: Box<Details>,
         /// The gRPC code.
         code: Code,
         /// The node that returned the error.
@@ -165,13 +179,15 @@ impl Failure {
             }]);
         }
         let metadata = |key| info.as_ref().and_then(|info| info.metadata.get(key).cloned());
-        let (cause, home_region) = (metadata(CAUSE_KEY), metadata(HOME_REGION_KEY));
+        let details = Box::new(Details {
+            cause: metadata(CAUSE_KEY),
+            home_region: metadata(HOME_REGION_KEY),
+        });
         let named = info.map(|info| info.reason).filter(|name| !name.is_empty());
         Self::Service {
             exception: named.unwrap_or_else(|| format!("{:?}", status.code())),
             message: status.message().to_owned(),
-            cause,
-            home_region,
+            details,
             code: status.code(),
             endpoint: endpoint.to_owned(),
             invocation_id: invocation_id.to_owned(),
@@ -230,8 +246,8 @@ impl Failure {
 
     /// Whether the change is committed in the region, but not yet acknowledged by enough other regions.
     pub(crate) fn is_unconfirmed_change(&self) -> bool {
-        matches!(self, Self::Service { exception, cause, .. }
-            if exception == "DependencyTimeoutException" && cause.as_deref() == Some(CAUSE_UNCONFIRMED_CHANGE))
+        matches!(self, Self::Service { exception, details, .. }
+            if exception == "DependencyTimeoutException" && details.has_cause(CAUSE_UNCONFIRMED_CHANGE))
     }
 
     /// Whether the node has no such method. An operation that exists names an exception when it fails.
@@ -241,14 +257,14 @@ impl Failure {
 
     /// Whether a stand-in has refused the call without changing anything.
     pub(crate) fn is_not_served(&self) -> bool {
-        matches!(self, Self::Service { cause: Some(cause), .. } if cause == "NOT_SERVED")
+        matches!(self, Self::Service { details, .. } if details.has_cause("NOT_SERVED"))
     }
 
     /// Returns advice for the user, if there is any for this failure.
     fn next_step(&self) -> Option<String> {
         match self {
             Self::ApprovalRequired(_) => Some("repeat the command with the `--approval` options that the second operator receives".to_owned()),
-            Self::Service { cause: Some(cause), .. } if cause == CAUSE_ADMIN_ACCESS => {
+            Self::Service { details, .. } if details.has_cause(CAUSE_ADMIN_ACCESS) => {
                 Some("docs/operations/operators.md describes roles and approvals".to_owned())
             }
             Self::Service { message, .. } if message.contains("see `kmsctl ") => None,

@@ -21,7 +21,7 @@ impl Connection {
     /// Lets calls go to any of `regions` that the selected region names.
     pub(crate) fn following_homes(mut self, regions: impl Iterator<Item = String>, connect: Connect) -> Self {
         let connections = regions.map(|region| (region, OnceCell::new())).collect();
-        self.homes = Some(Homes { connect, connections });
+        self.homes = Some(Box::new(Homes { connect, connections }));
         self
     }
 
@@ -44,10 +44,10 @@ impl Connection {
     }
 
     fn home_named_by(&self, refusal: &Failure) -> Option<&Self> {
-        let Failure::Service { home_region, .. } = refusal else {
+        let Failure::Service { details, .. } = refusal else {
             return None;
         };
-        let (homes, region) = self.homes.as_ref().zip(home_region.as_ref())?;
+        let (homes, region) = self.homes.as_ref().zip(details.home_region.as_ref())?;
         let connection = homes.connections.get(region)?;
         connection.get_or_init(|| (homes.connect)(region)).as_ref()
     }

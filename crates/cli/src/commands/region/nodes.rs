@@ -40,8 +40,7 @@ async fn require_serving_node(session: &Session) -> Result<(), Failure> {
                     "no node of the region serves, so nothing was changed:\n  {}",
                     reasons.join("\n  ")
                 ),
-                cause: None,
-                home_region: None,
+                details: Box::default(),
                 code: Code::FailedPrecondition,
                 endpoint: "every reachable node".to_owned(),
                 invocation_id: "not sent".to_owned(),
