@@ -378,6 +378,18 @@ impl Subject {
 
     /// Whether a site accepts a change that only the subject's manager can make.
     pub(super) fn accepts_changes(self, state: &State) -> bool {
+        // A Destroy that only a lost site had recorded stays in force as a report. Like any destroyed object, this one
+        // accepts a change once it is recovered.
+        let mut state = state.clone();
+        if let Self::KmipObject(key) = self
+            && let Some(reported) = state.key(&key).and_then(|key| key.reported_kmip_state())
+            && reported.state == KmipState::Destroyed
+        {
+            let recovery = Proposal::internal(state.log_time(), Command::RecoverKmipObject(key));
+            state.apply(u64::MAX - 1, &recovery);
+        }
+        let state = &state;
+
         let command = match self {
             Self::MultiRegionKey(key) => {
                 Command::EnableKeyRotation(EnableKeyRotation { key, period_days: 90 })
