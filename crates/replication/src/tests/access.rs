@@ -245,7 +245,7 @@ fn is_admitted<T>(outcome: Result<T, Status>) -> bool {
 #[tokio::test]
 async fn receiver_enforces_every_cell_of_the_documented_table() {
     let table = documented_table();
-    assert_eq!(table.len(), 20);
+    assert_eq!(table.len(), 21);
 
     // Without any condition, everything is served.
     for condition in Condition::ALL.map(Some).into_iter().chain([None]) {
