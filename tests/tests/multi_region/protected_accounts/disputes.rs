@@ -40,13 +40,8 @@ pub(super) async fn settle_at_successor(sites: &Sites, adopted: &str, repeated: 
     reported(&sites.cluster, "settings_disputed", SUCCESSOR).await?;
     assert!(sites.kmsctl("status").is_err());
 
-    let elsewhere = disaster(&sites.cluster, LOST, &["adopt", adopted]).unwrap_err();
-    assert!(elsewhere.to_string().contains(SUCCESSOR), "{elsewhere}");
-    disaster(
-        &sites.cluster,
-        SUCCESSOR,
-        &["adopt", adopted, "--setting", "policy"],
-    )?;
+    // The successor manages the key, and kmsctl sends the decision there.
+    disaster(&sites.cluster, LOST, &["adopt", adopted, "--setting", "policy"])?;
     sites
         .expect(OWNER, "DescribeKey", on(adopted), "KeyMetadata")
         .await?;

@@ -124,7 +124,6 @@ async fn approval_binds_two_people_subject_region_and_time() -> anyhow::Result<(
 
     let approval = approve(&bob, &code)?;
     alice.fail(&create(US, "other", &approval), 4, "another request or region")?;
-    alice.fail(&create(EU, "app", &approval), 4, "another request or region")?;
     bob.fail(&create(US, "app", &approval), 4, "issued to another operator")?;
     assert!(!alice.run(&create(US, "app", &approval))?.trim().is_empty());
     let listed = kmsctl_json(&cluster, US, &["access-keys", "list"])?;
@@ -144,6 +143,11 @@ async fn approval_binds_two_people_subject_region_and_time() -> anyhow::Result<(
         !record.contains(approval.trim_start_matches("--approval ")),
         "{record}"
     );
+
+    // Any region could make this change, but the approval is valid in only one.
+    let unpair = |region: &str| format!("-c {region} region unpair ap-south-1 --yes");
+    let in_us = approve(&bob, &request(&alice, &unpair(US))?)?;
+    alice.fail(&format!("{} {in_us}", unpair(EU)), 4, "another request or region")?;
 
     mutual_pairing_waits_for_both_approvals(&cluster, &alice, &bob)?;
 
