@@ -34,6 +34,7 @@ mod unknown_material;
 mod window;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -118,6 +119,8 @@ pub(crate) struct Shared {
     kmip_searches: Semaphore,
     /// Wakes a peer's task when its outbox changes. Contains only peers with a running task.
     wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
+    /// Counts the shipments in parcels that have changed the state. One large parcel can take a long time to apply.
+    pub(crate) applied_shipments: AtomicU64,
     /// A latch, which [`Handle::catch_up`] sets by cancelling it.
     caught_up: CancellationToken,
     renewed_catch_up: watch::Sender<catch_up::Progress>,
@@ -188,6 +191,7 @@ pub fn start(options: Options) -> Handle {
         inquiries: Semaphore::new(unknown_material::INQUIRIES_AT_ONCE_MAX),
         kmip_searches: Semaphore::new(kmip_search::SEARCHES_AT_ONCE_MAX),
         wakes: Mutex::default(),
+        applied_shipments: AtomicU64::new(0),
         caught_up: CancellationToken::new(),
         renewed_catch_up: watch::Sender::default(),
     });

@@ -8,6 +8,7 @@
 
 use std::error::Error as _;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kms_domain::State;
@@ -265,12 +266,20 @@ struct Backlog {
     newest: Option<u64>,
     /// The number of held parcels and the oldest queued change, in the last response.
     remaining: (u64, Option<u64>),
+    /// The count of applied shipments at that time.
+    applied: u64,
     changed_at: Instant,
 }
 
 impl Backlog {
     /// Returns whether any of them remain.
-    fn update(&mut self, state: &State, peer: &PeerRegion, response: &pb::GreetResponse) -> bool {
+    fn update(
+        &mut self,
+        shared: &Shared,
+        state: &State,
+        peer: &PeerRegion,
+        response: &pb::GreetResponse,
+    ) -> bool {
         let newest = *self.newest.get_or_insert(response.newest_queued);
 
         // The changes may have come through another member.
@@ -282,7 +291,9 @@ impl Backlog {
             .filter(|oldest| *oldest <= newest && lacks_changes && !state.is_lost(&peer.name));
 
         let remaining = (response.held_parcels, oldest);
-        if std::mem::replace(&mut self.remaining, remaining) != remaining {
+        let applied = shared.applied_shipments.load(Ordering::Relaxed);
+        if (self.remaining, self.applied) != (remaining, applied) {
+            (self.remaining, self.applied) = (remaining, applied);
             self.changed_at = Instant::now();
         }
         state.exchanges_parcels() && remaining != (0, None)
@@ -308,6 +319,7 @@ async fn poll_endpoint(
     let mut backlog = Backlog {
         newest: None,
         remaining: (0, None),
+        applied: 0,
         changed_at: began,
     };
 
@@ -357,7 +369,7 @@ async fn poll_endpoint(
 
         // Parcels may need a resolution that this region lacks, and after a split brain it may never adopt that.
         let knows_resolutions = response.newest_resolution <= before.newest_resolution_number();
-        let has_backlog = backlog.update(&before, peer, &response);
+        let has_backlog = backlog.update(shared, &before, peer, &response);
         if has_backlog && knows_resolutions {
             let standstill_max = if has_partners {
                 MAJORITY_WAIT_MAX

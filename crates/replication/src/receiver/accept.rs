@@ -2,6 +2,7 @@
 //! then proposed concurrently so that they share disk syncs. Each gets its own response.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use kms_crypto::region::RegionVerifyingKey;
 use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record};
@@ -253,19 +254,23 @@ pub(crate) async fn apply_shipments(
         tokio::task::spawn_blocking(opening).await.map_err(failed)?;
     let (mut pending, mut outcome) = (opened?, Ok(()));
 
+    let new_call = || {
+        Arc::new(Call {
+            region: Arc::clone(&shared.region),
+            key_ring: Arc::clone(&shared.key_ring),
+            clock: Arc::clone(&shared.clock),
+            peer: Arc::clone(peer),
+            route: route.clone(),
+            deadline: Instant::now() + shared.limits.region_timeout,
+            is_partner: shared.partners.contains(&peer.name),
+        })
+    };
+
     // The shipments are proposed concurrently, so one may be refused only because it has overtaken its account or key.
     for _ in 0..PARCEL_ROUNDS_MAX {
         let tried = std::mem::take(&mut pending);
         for chunk in tried.chunks(REQUEST_SHIPMENTS_MAX) {
-            let call = Arc::new(Call {
-                region: Arc::clone(&shared.region),
-                key_ring: Arc::clone(&shared.key_ring),
-                clock: Arc::clone(&shared.clock),
-                peer: Arc::clone(peer),
-                route: route.clone(),
-                deadline: Instant::now() + shared.limits.region_timeout,
-                is_partner: shared.partners.contains(&peer.name),
-            });
+            let call = new_call();
             let state = call.region.read(call.deadline).await?;
 
             let evaluating = {
@@ -278,16 +283,27 @@ pub(crate) async fn apply_shipments(
                     )
                 }
             };
+            let evaluated = tokio::task::spawn_blocking(evaluating).await.map_err(failed)?;
+
+            // Decryption must not use up the time for the commits.
+            let call = new_call();
             let mut commits = JoinSet::new();
-            for (evaluation, shipment) in tokio::task::spawn_blocking(evaluating).await.map_err(failed)? {
-                let (call, state) = (Arc::clone(&call), Arc::clone(&state));
-                commits.spawn(async move { (call.commit(state, &shipment, evaluation).await, shipment) });
+            for (evaluation, shipment) in evaluated {
+                let (call, state, is_new) = (Arc::clone(&call), Arc::clone(&state), evaluation.is_ok());
+                commits.spawn(
+                    async move { (call.commit(state, &shipment, evaluation).await, shipment, is_new) },
+                );
             }
 
             while let Some(committed) = commits.join_next().await {
                 match committed.map_err(failed)? {
-                    (Ok((_, answer)), shipment) => pending.extend(answer.is_refusal().then_some(shipment)),
-                    (Err(error), _) => outcome = Err(error),
+                    (Ok((_, answer)), shipment, _) if answer.is_refusal() => pending.push(shipment),
+                    (Ok(_), _, is_new) => {
+                        shared
+                            .applied_shipments
+                            .fetch_add(is_new.into(), Ordering::Relaxed);
+                    }
+                    (Err(error), ..) => outcome = Err(error),
                 }
             }
         }
