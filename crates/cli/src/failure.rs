@@ -46,7 +46,7 @@ pub(crate) enum Failure {
         exception: String,
         /// The service's message.
         message: String,
-        /// What the error's metadata says.
+        /// The error's metadata.
         details: Box<Details>,
         /// The gRPC code.
         code: Code,

@@ -103,7 +103,7 @@ pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: b
     arns.dedup();
     settle_each(session, &arns, selection.setting.as_deref(), adopt).await?;
 
-    // The selected region may not have heard yet of what another has just settled.
+    // The selected region may still list a dispute that another region has just settled.
     let mut left = fetch(session).await?.disputes;
     if selection.setting.is_none() && !selection.all_disputes {
         left.retain(|dispute| dispute.replaced || !arns.iter().any(|arn| concerns(dispute, arn)));

@@ -120,6 +120,11 @@ impl Difference {
         Self::new(Action::Manual(Manual::Other), message)
     }
 
+    /// Whether the comparison used an older topology than a node has.
+    pub(super) fn shows_outdated_topology(&self) -> bool {
+        self.action == Action::Manual(Manual::UpdateTopology)
+    }
+
     pub(super) fn in_region(mut self, name: &str) -> Self {
         self.region = Some(name.to_owned());
         self
@@ -207,9 +212,8 @@ pub(super) fn compare(expected: &Expected, observed: &Observed<'_>) -> Vec<Diffe
         differences.extend(found.into_iter().map(|difference| difference.in_region(name)));
     }
 
-    // The balancers must not be told to install older files.
-    let is_outdated = |difference: &Difference| difference.action == Action::Manual(Manual::UpdateTopology);
-    if !differences.iter().any(is_outdated) {
+    // An outdated topology would lead the operator to install older files on the balancers.
+    if !differences.iter().any(Difference::shows_outdated_topology) {
         differences.extend(balancers::compare(expected, &regions));
     }
     differences

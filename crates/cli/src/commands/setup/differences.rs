@@ -6,7 +6,7 @@ use kms_diagnosis::{ContextObservation, TopologyDifference};
 use kms_setup::expected::{self, Expected};
 use kms_setup::write::{Paths, leftover_certificates};
 
-use super::compare::{Action, Call, Difference, Manual, Observed, compare};
+use super::compare::{Action, Call, Difference, Observed, compare};
 use super::installation::Installation;
 use super::survey::{NodeStatus, Region, query_nodes};
 use super::{account, backups, usage};
@@ -125,9 +125,8 @@ pub(in crate::commands) fn for_status(
 
     // An outdated copy says nothing about the installation.
     let mut differences = compare(&expected, &observed);
-    let is_outdated = |difference: &Difference| difference.action == Action::Manual(Manual::UpdateTopology);
-    if differences.iter().any(is_outdated) {
-        differences.retain(is_outdated);
+    if differences.iter().any(Difference::shows_outdated_topology) {
+        differences.retain(Difference::shows_outdated_topology);
     }
 
     differences.retain(|difference| !difference.has_own_problem);

@@ -9,7 +9,6 @@ use kms_proto::admin::v1::RegionIdentity;
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::Listener;
 
-use super::compare::{Action, Manual};
 use super::differences;
 use super::installation::Installation;
 use super::survey::{LiveRegion, NodeStatus, Region};
@@ -87,7 +86,7 @@ fn check_revision(installation: &Installation, region: &Region) -> Result<(), Fa
     let found = differences::of_region(installation, region);
     if found
         .iter()
-        .all(|difference| difference.action != Action::Manual(Manual::UpdateTopology))
+        .all(|difference| !difference.shows_outdated_topology())
     {
         return Ok(());
     }
