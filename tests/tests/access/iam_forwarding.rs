@@ -57,6 +57,7 @@ async fn fail_over_and_back(cluster: &Cluster, signer: &AwsCredentials) -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn former_home_forwards_changes_and_shows_them_at_once() -> anyhow::Result<()> {
     let (cluster, signer) = start("iam_forwarding").await?;
     fail_over_and_back(&cluster, &signer).await?;

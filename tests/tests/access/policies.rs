@@ -20,6 +20,7 @@ const REGION: &str = "us-east-1";
 const SERVICES: &str = "\n[services]\ns3 = \"arn:aws:iam::444455556666:user/object-store\"\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn policies_and_grants_take_effect_or_are_reported() -> anyhow::Result<()> {
     if python().is_none() {
         skipped("policies", "CONCORD_PYTHON is not set");

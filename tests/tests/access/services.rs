@@ -13,6 +13,7 @@ const REGION: &str = "us-east-1";
 const GUARANTEE: &str = "services";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn only_a_configured_service_encrypts_on_behalf_of_callers() -> anyhow::Result<()> {
     if python().is_none() {
         skipped(GUARANTEE, "CONCORD_PYTHON is not set");

@@ -37,6 +37,7 @@ async fn follower_refuses_malformed_input() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn follower_enforces_quotas() -> anyhow::Result<()> {
     on_a_follower(async |kms| {
         quotas::aliases(kms).await?;

@@ -66,6 +66,7 @@ fn configure_audit_disk(cluster: &Cluster, node: &NodeName, folder: &Path) -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn unwritable_trail_rejects_requests_until_it_recovers() -> anyhow::Result<()> {
     if !available() {
         skipped(SKIP_LABEL, "full disks need root and loop devices");

@@ -34,6 +34,7 @@ async fn history(cluster: &Cluster, region: &str, key: &str, names: &[&str]) -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn automatic_events_are_shown_once_and_outlive_the_leader() -> anyhow::Result<()> {
     let cluster = TestCluster::start("audit_automatic", &[REGION], 3).await?;
     let mut kms = any_kms(&cluster, REGION)?;
@@ -151,6 +152,7 @@ async fn replica_history_is_recorded_in_its_own_region() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn records_match_the_cloudtrail_format() -> anyhow::Result<()> {
     let cluster = TestCluster::make("audit_records", &[REGION], 1, |_| ()).await?;
     let node = &cluster.nodes()[0];

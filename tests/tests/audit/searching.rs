@@ -32,6 +32,7 @@ async fn search_finds_records_dated_by_a_fast_clock() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn aws_client_looks_up_the_events_of_its_account() -> anyhow::Result<()> {
     let cluster = TestCluster::start("audit_lookup", &[REGION], 3).await?;
     cluster.create_aws_profiles().await?;
@@ -135,6 +136,7 @@ async fn alias_finds_the_events_of_its_key_or_an_error() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn large_records_shorten_pages_without_gaps_or_disorder() -> anyhow::Result<()> {
     const LARGE_RECORDS: usize = 80;
     let cluster = TestCluster::start("large-records", &[REGION], 3).await?;

@@ -84,6 +84,7 @@ async fn verify_detects_tampering_with_a_stopped_node() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn witness_region_detects_rollback_of_all_disks() -> anyhow::Result<()> {
     const WITNESS: &str = "eu-west-1";
     let cluster = TestCluster::start("witness", &[REGION, WITNESS], 1).await?;

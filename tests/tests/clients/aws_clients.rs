@@ -52,6 +52,7 @@ const PROGRAMS: [(Runtime, &str, &str); 10] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()> {
     let cluster = TestCluster::start("aws_clients", &REGIONS, 1).await?;
     cluster.create_aws_profiles().await?;
@@ -65,6 +66,7 @@ async fn unmodified_aws_clients_work_against_two_regions() -> anyhow::Result<()>
 
 /// Each call starts the AWS CLI again, which takes most of the time.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn aws_cli_and_the_examples_of_the_guides_work() -> anyhow::Result<()> {
     let cluster = TestCluster::start("aws_cli", &REGIONS, 1).await?;
     cluster.create_aws_profiles().await?;

@@ -24,6 +24,7 @@ async fn more_calls(progress: &Path) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn no_call_fails_while_nodes_are_killed_in_turn() -> anyhow::Result<()> {
     if python().is_none() {
         skipped(GUARANTEE, "CONCORD_PYTHON is not set");

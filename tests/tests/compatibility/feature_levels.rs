@@ -70,6 +70,7 @@ async fn level_is_raised_on_a_terminal_only_after_confirmation() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn new_feature_level_needs_every_node_and_excludes_old_binaries() -> anyhow::Result<()> {
     let cluster = TestCluster::start("feature_levels", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);

@@ -202,6 +202,7 @@ async fn store_of_release_cede5b97_opens_completely() -> anyhow::Result<()> {
 
 /// us-east-1 reads its snapshot and the entries after it, and eu-west-1 replays its whole log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn store_of_release_cede5b97_opens_without_its_images() -> anyhow::Result<()> {
     let store = Store::read("cede5b97")?;
     let cluster = store.cluster(&[EAST, WEST]).await?;
@@ -286,16 +287,19 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backup_of_release_76a2c35_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("76a2c35")?, Source::File).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backup_of_release_583ec436_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("583ec436")?, Source::File).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backup_of_release_2e288734_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("2e288734")?, Source::File).await
 }
@@ -307,11 +311,13 @@ async fn archived_log_of_release_2e288734_restores_completely() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backup_of_release_5ec3c94d_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("5ec3c94d")?, Source::File).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn archived_log_of_release_5ec3c94d_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("5ec3c94d")?, Source::BackupStore).await
 }
@@ -323,6 +329,7 @@ async fn backup_of_release_cede5b97_restores_completely() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn archived_log_of_release_cede5b97_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("cede5b97")?, Source::BackupStore).await
 }

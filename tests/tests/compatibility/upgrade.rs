@@ -33,6 +33,7 @@ const GUARANTEE: &str = "rolling upgrades";
 const KEYS_PER_STEP: u64 = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rolling_upgrade_from_cede5b97_loses_no_write() -> anyhow::Result<()> {
     let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());

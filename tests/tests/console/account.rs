@@ -80,6 +80,7 @@ async fn audit_pages_explain_denials_and_keep_markup_as_text() -> anyhow::Result
 /// Creates a key outside the home region, gives an application access to it, changes all of its copies, and
 /// searches with few permissions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn new_administrator_completes_the_main_tasks() -> anyhow::Result<()> {
     run_tasks("console-tasks", &["main-tasks.js"], None).await
 }

@@ -22,6 +22,7 @@ const WRITERS: usize = 50;
 /// Creates, replicates, uses, restricts and deletes a key, resumes a creation that failed, and loses a
 /// region.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn multi_region_key_is_managed_from_creation_to_deletion() -> anyhow::Result<()> {
     let Some(browser) = Browser::find("console key lifecycle")? else {
         return Ok(());

@@ -22,6 +22,7 @@ const STAND_IN: &str = "eu-west-1";
 const WITNESS: &str = "ap-southeast-1";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn consoles_follow_an_outage_with_a_stand_in() -> anyhow::Result<()> {
     run("console-stand-in", false).await
 }

@@ -16,6 +16,7 @@ use tokio::process::Child;
 const HOME: &str = REGIONS[0];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn vault_unseals_itself_also_from_a_replica() -> anyhow::Result<()> {
     if !is_installed_or_skip("Vault", &["vault"]) {
         return Ok(());
@@ -66,6 +67,7 @@ async fn vault_unseals_itself_also_from_a_replica() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn cosign_signs_with_the_key_and_verifies_offline() -> anyhow::Result<()> {
     if !is_installed_or_skip("cosign", &["cosign"]) {
         return Ok(());
@@ -92,6 +94,7 @@ async fn cosign_signs_with_the_key_and_verifies_offline() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn opentofu_state_is_unreadable_without_the_key() -> anyhow::Result<()> {
     if !is_installed_or_skip("OpenTofu", &["tofu"]) {
         return Ok(());

@@ -16,6 +16,7 @@ const INVALID_CIPHERTEXT: &str = "InvalidCiphertextException";
 const HEADER_BYTES: usize = 51;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn altered_proxy_response_is_never_a_success() -> anyhow::Result<()> {
     let fixture = Fixture::start("xks_altered").await?;
     altered_encrypt_responses_fail(&fixture).await?;

@@ -18,6 +18,7 @@ const NEW_ACCESS_KEY_ID: &str = "SECONDACCESSKEY234567";
 const NEW_SECRET: &str = "second/secret+of/the/test/proxy/0123456789abcdefghijklmnopqrstu=";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn external_key_works_on_every_node_and_outages_show() -> anyhow::Result<()> {
     let cluster = TestCluster::make("xks_lifecycle", &[REGION], 3, |_| ()).await?;
     let proxy = TestProxy::start(cluster.folder(), "xks.test").await?;

@@ -46,6 +46,7 @@ async fn rsa_key_is_generated_once_and_decrypts() -> anyhow::Result<()> {
 
 /// A shell records its process id and then becomes the worker.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn worker_is_replaced_when_killed_and_ends_even_while_it_hangs() -> anyhow::Result<()> {
     let Some(pair) = HsmPair::unprepared() else {
         return Ok(());

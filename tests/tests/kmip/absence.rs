@@ -105,6 +105,7 @@ async fn plan_pair(test: &str) -> anyhow::Result<TestCluster> {
 
 /// The third region first stops receiving records while its own heartbeats succeed, and is then cut off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn lagging_or_newly_isolated_region_never_answers_not_found() -> anyhow::Result<()> {
     let (cluster, links) = start_council("kmip-lagging").await?;
     let user = User::add(&cluster, "orders")?;
@@ -178,6 +179,7 @@ async fn unsettled_failover_hides_no_object_and_frees_unused_names() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_added_later_never_answers_not_found_for_older_objects() -> anyhow::Result<()> {
     let cluster = plan_pair("kmip-added").await?;
     cluster.bring_up_region(REGION).await?;

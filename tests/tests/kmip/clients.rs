@@ -94,6 +94,7 @@ async fn barbican_stores_reads_and_deletes_secrets() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn ceph_gateway_stores_and_reads_an_encrypted_object() -> anyhow::Result<()> {
     run_recipe("ceph", &[PYTHON, "CONCORD_CEPH"]).await
 }

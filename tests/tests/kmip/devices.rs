@@ -9,6 +9,7 @@ use kms_harness::summary::skipped;
 use rustls::version::{TLS12, TLS13};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn enrolled_certificate_works_in_every_region_until_it_is_removed() -> anyhow::Result<()> {
     if std::process::Command::new("openssl")
         .arg("version")

@@ -9,6 +9,7 @@ use kms_harness::test_cluster::rounds;
 use kms_kmip::requests::import;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn imported_identifier_is_unique_in_its_scope_and_never_overwritten() -> anyhow::Result<()> {
     let cluster = start("kmip-identifiers", &[REGION, SECOND], 1).await?;
     let (user, neighbour) = (User::add(&cluster, "orders")?, User::add(&cluster, "stock")?);
@@ -79,6 +80,7 @@ async fn imported_identifier_is_unique_in_its_scope_and_never_overwritten() -> a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn mongodb_decrypts_after_an_import_from_pykmip_and_a_restore() -> anyhow::Result<()> {
     if !has_tools("import", &[KMIP_PYTHON, "CONCORD_MONGODB"]) {
         return Ok(());
@@ -116,6 +118,7 @@ async fn mongodb_decrypts_after_an_import_from_pykmip_and_a_restore() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn pykmip_with_an_rsa_certificate_is_imported_as_the_error_says() -> anyhow::Result<()> {
     if !has_tools("import with an RSA certificate", &[KMIP_PYTHON]) {
         return Ok(());
@@ -131,6 +134,7 @@ async fn pykmip_with_an_rsa_certificate_is_imported_as_the_error_says() -> anyho
 
 /// The source is another scope. In the long tier, it has more objects than one Locate returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn killed_import_is_repeated_and_reports_a_taken_identifier() -> anyhow::Result<()> {
     let cluster = start("kmip-repetition", &[REGION], 1).await?;
     let (node, folder) = (&cluster.nodes()[0], cluster.folder());

@@ -168,6 +168,7 @@ async fn rekey_moves_the_name_and_the_schedule_to_a_new_key() -> anyhow::Result<
 
 /// The backup store disappears, so that neither request is confirmed in time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn repeated_register_and_rekey_return_their_first_objects() -> anyhow::Result<()> {
     use kms_harness::continuous_backup::{configure, in_folder, wait_until_covered};
     let cluster = TestCluster::make("kmip-retries", &[REGION], 1, |_| ()).await?;

@@ -110,6 +110,7 @@ async fn destroy_that_a_restore_lost_is_applied_as_a_disable() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_without_quorum_never_answers_not_found() -> anyhow::Result<()> {
     let cluster = start("kmip-quorum", &[REGION], 3).await?;
     let files = add_client(&cluster, "orders", "orders")?;
@@ -125,6 +126,7 @@ async fn node_without_quorum_never_answers_not_found() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn one_of_two_regions_starts_databases_but_confirms_no_key() -> anyhow::Result<()> {
     let cluster = start("kmip-regions", &[REGION, OTHER], 1).await?;
     let resident = add_user(

@@ -57,6 +57,7 @@ pub(super) async fn wait_for_state(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn databases_start_and_rotate_with_any_one_region_down() -> anyhow::Result<()> {
     let (cluster, _links) = start_council("kmip-outages").await?;
     let (mysql, postgres) = (User::add(&cluster, "mysql")?, User::add(&cluster, "postgres")?);
@@ -92,6 +93,7 @@ async fn databases_start_and_rotate_with_any_one_region_down() -> anyhow::Result
 
 /// The third region misses a key, a Revoke and a Destroy, and starts after their primary has died.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn lagging_region_completes_its_lists_unless_copies_are_too_few() -> anyhow::Result<()> {
     let (cluster, _links) = start_council("kmip-merge").await?;
     let (user, mixed) = (User::add(&cluster, "mysql")?, User::add(&cluster, "mixed")?);
@@ -174,6 +176,7 @@ async fn lagging_region_completes_its_lists_unless_copies_are_too_few() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn only_one_region_assigns_a_name() -> anyhow::Result<()> {
     let (cluster, links) = start_council("kmip-names").await?;
     let user = User::add(&cluster, "postgres")?;
@@ -222,6 +225,7 @@ async fn only_one_region_assigns_a_name() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn replica_forwards_changes_and_shows_their_results() -> anyhow::Result<()> {
     let cluster = start("kmip-forwarding", &[REGION, SECOND], 1).await?;
     let user = User::add(&cluster, "orders")?;

@@ -125,6 +125,7 @@ async fn repeat(label: &str, disaster: impl AsyncFn() -> anyhow::Result<usize>) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn acknowledged_keys_survive_the_loss_of_their_region() -> anyhow::Result<()> {
     repeat("failovers", fail_over).await
 }

@@ -168,6 +168,7 @@ impl<'a> Move<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn clients_read_old_data_and_then_need_no_source() -> anyhow::Result<()> {
     if !is_installed_or_skip("moving from AWS", &["sops", "vault"]) {
         return Ok(());

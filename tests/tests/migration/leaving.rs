@@ -14,6 +14,7 @@ const READER: &str = include_str!("../../../examples/read_backup.py");
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/interop/leaving.py");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn example_reader_opens_a_backup_while_no_node_runs() -> anyhow::Result<()> {
     if !is_installed_or_skip("the example reader of backups", &[]) {
         return Ok(());

@@ -22,6 +22,7 @@ const COUNT_MOVED_VALUES: &str = r#"
         jq -s 'map(select(.Plaintext == "order \(.Id)")) | length'"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn transit_keys_and_values_move_to_concord() -> anyhow::Result<()> {
     if !is_installed_or_skip("moving from Vault", &["vault"]) {
         return Ok(());

@@ -160,6 +160,7 @@ fn records(cluster: &Cluster, region: &str, operation: &str) -> anyhow::Result<V
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn kmsctl_disables_a_key_while_its_region_is_down() -> anyhow::Result<()> {
     let regions = Regions::start().await?;
     check_forwarded_calls(&regions).await?;

@@ -125,6 +125,7 @@ async fn ordinary_key_is_copied_hidden_counted_and_released() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow::Result<()> {
     let sites = Sites::start("protected_failover").await?;
     sites.protect(LOST).await?;
@@ -215,6 +216,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn witness_holds_no_secret_and_no_call_needs_it() -> anyhow::Result<()> {
     let sites = Sites::start("witness").await?;
     let cluster = &sites.cluster;
@@ -442,6 +444,7 @@ async fn restored_owner_gets_back_what_its_backup_lacks() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn keys_of_an_abandoned_owner_are_reported_until_it_is_recreated() -> anyhow::Result<()> {
     let mut sites = Sites::start("protected_recreate").await?;
     sites.protect(LOST).await?;

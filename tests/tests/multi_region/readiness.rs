@@ -67,6 +67,7 @@ async fn run(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn report_predicts_an_outage_and_its_fixes_empty_it() -> anyhow::Result<()> {
     if python().is_none() {
         skipped("the readiness report", "CONCORD_PYTHON is not set");

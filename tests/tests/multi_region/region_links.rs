@@ -223,6 +223,7 @@ impl RunningKmsctl {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn promote_and_replicate_warn_of_an_unreachable_region() -> anyhow::Result<()> {
     let cluster = TestCluster::start("region_down", &[HERE, THERE], 1).await?;
     let mut kms = cluster.kms(&NodeName::new(HERE, 1))?;

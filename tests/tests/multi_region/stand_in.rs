@@ -59,6 +59,7 @@ async fn run(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn stand_in_allows_nothing_that_it_denies_directly() -> anyhow::Result<()> {
     let Some(cluster) = start("stand_in_policies").await? else {
         return Ok(());
@@ -69,6 +70,7 @@ async fn stand_in_allows_nothing_that_it_denies_directly() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn ciphertexts_and_guest_sessions_outlast_an_outage() -> anyhow::Result<()> {
     let Some(cluster) = start("stand_in_outage").await? else {
         return Ok(());

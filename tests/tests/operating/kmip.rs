@@ -147,6 +147,7 @@ async fn destroyed_object_is_recovered_and_objects_move_between_regions() -> any
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn object_that_the_backup_store_lacks_is_refused_and_reported() -> anyhow::Result<()> {
     let cluster = TestCluster::make("kmip-pending", &[US], 1, |_| ()).await?;
     let (node, folder) = (NodeName::new(US, 1), cluster.folder().join("backups"));

@@ -78,6 +78,7 @@ async fn sighup_during_startup_does_not_end_the_node() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn kmsctl_waits_for_a_paused_node_until_its_timeout() -> anyhow::Result<()> {
     let cluster = TestCluster::start("paused", &[REGION], 1).await?;
     let files = cluster.node(&cluster.nodes()[0]);

@@ -23,6 +23,7 @@ fn abandon(cluster: &Cluster, region: &str, gone: &str) -> anyhow::Result<String
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn key_stays_deleted_when_abandoned_replica_returns() -> anyhow::Result<()> {
     let cluster = TestCluster::start("abandoned", &THREE_REGIONS, 1).await?;
     let [here, gone, third] = THREE_REGIONS;

@@ -173,6 +173,7 @@ impl OtherKinds {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn deleted_protected_key_is_recovered_under_load() -> anyhow::Result<()> {
     let cluster = TestCluster::make("recover_key", &[OWNER, PARTNER], 1, |_| ()).await?;
     pair_as_stand_ins(&cluster)?;

@@ -65,6 +65,7 @@ async fn holds_after_a_restore_without_a_failover() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn holds_or_is_listed_after_a_restore_to_an_earlier_time() -> anyhow::Result<()> {
     Box::pin(scenario::run("earlier-restore")).await
 }

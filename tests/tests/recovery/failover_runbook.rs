@@ -45,6 +45,7 @@ async fn bootstrap_empty_region(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page", &THREE_REGIONS, 1).await?;
     enable_approvals(&cluster).await?;
@@ -113,6 +114,7 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-split", &[LOST, SUCCESSOR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;

@@ -199,6 +199,7 @@ async fn failover_during_rotation_completes_it_with_same_material() -> anyhow::R
 /// The successor has material that the third region lacks, and the third region has the newer record. The successor
 /// can take the role only after the third region has claimed it too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failover_to_former_primary_with_unreplicated_material_finishes() -> anyhow::Result<()> {
     let scenario = Scenario::new("second-loss", SUCCESSOR, &[LOST, THIRD]).await?;
     let cluster = &scenario.cluster;
@@ -259,6 +260,7 @@ async fn failover_to_excluded_replica_delivers_missed_material() -> anyhow::Resu
 /// A region that is cut off cannot know that the key has rotated, so it must query the other copies before it
 /// reports a ciphertext as invalid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn stale_primary_reports_newer_ciphertext_as_key_unavailable() -> anyhow::Result<()> {
     let mut scenario = Scenario::new("unaware", LOST, &[SUCCESSOR, THIRD]).await?;
     // A ciphertext with an unknown material id is invalid everywhere, provided that all regions can confirm

@@ -11,6 +11,7 @@ use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result<()> {
     let cluster = TestCluster::start("prepared", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;

@@ -22,6 +22,7 @@ const LEAKED_CREDENTIAL: &str = include_str!("../../../docs/runbooks/leaked-cred
 
 /// Nodes 2 and 3 fail. Node 3 returns, and node 2 is replaced without `kmsctl setup apply`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("page-node", &[REGION], 3).await?;
     enable_approvals(&cluster).await?;
@@ -52,6 +53,7 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result<()> {
     let cluster = TestCluster::start("page-leak", &THREE_REGIONS, 1).await?;
     cluster.create_administrator(ACCOUNT).await?;

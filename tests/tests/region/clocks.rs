@@ -23,6 +23,7 @@ async fn log_time_ms(cluster: &Cluster, node: &NodeName) -> anyhow::Result<i64> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn deletion_follows_cluster_time_and_ignores_one_wrong_clock() -> anyhow::Result<()> {
     let cluster = TestCluster::start("clocks", &[REGION], 3).await?;
     let key = create_key(&mut any_kms(&cluster, REGION)?, false).await?;

@@ -193,6 +193,7 @@ async fn leader_that_reaches_one_of_four_followers_is_replaced() -> anyhow::Resu
 
 /// The follower in the minority still receives heartbeats from the former leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn minority_with_the_leader_is_unready_and_fails_fast() -> anyhow::Result<()> {
     const SPLIT: &str = "ac,ca,ad,da,ae,ea,bc,cb,bd,db,be,eb";
     isolated(async || {

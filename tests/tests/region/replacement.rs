@@ -163,6 +163,7 @@ async fn assert_not_member_and_kill(cluster: &Cluster, old: &NodeName) -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_without_disk_is_replaced_and_its_id_never_votes_again() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("replacement", &[REGION], 3).await?;
     for round in 0..rounds(1, 10) {
@@ -250,6 +251,7 @@ async fn start_and_expect_exit(cluster: &Cluster, node: &NodeName, word: &str) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()> {
     let interval = u64::try_from(BOOT_COUNT_INTERVAL.as_millis())?;
     let fast = |plan: &mut Plan| plan.boot_count_interval_ms = Some(interval);

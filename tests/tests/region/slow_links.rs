@@ -52,6 +52,7 @@ async fn follower_catches_up(keys: usize, kbit_per_second: u32, needs_snapshot: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn backlog_of_5_mb_crosses_a_link_of_20_mbit() -> anyhow::Result<()> {
     isolated(async || follower_catches_up(160, 20_000, false).await).await
 }

@@ -14,6 +14,7 @@ const GUARANTEE: &str = "hostile HTTP";
 const DONE_WITHIN: Duration = Duration::from_secs(300);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn bad_signatures_and_hostile_http_do_not_affect_other_callers() -> anyhow::Result<()> {
     let cluster = TestCluster::make("hostile_http", &REGIONS, 1, |_| ()).await?;
     // In the second region, an unfinished body outlasts the program's wait for any response.

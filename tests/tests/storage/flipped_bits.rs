@@ -84,6 +84,7 @@ async fn start(cluster: &Cluster, node: &NodeName, acknowledged: &[Ledger]) -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn flipped_bit_is_reported_or_harmless() -> anyhow::Result<()> {
     let cluster = TestCluster::start_with("flipped-bits", &[REGION], 1, |plan| {
         plan.snapshot_every_entries = Some(200);

@@ -89,6 +89,7 @@ async fn disable(kms: &mut Kms, key_id: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn full_disks_allow_decrypt_and_disable_and_recover_automatically() -> anyhow::Result<()> {
     if !available() {
         skipped(GUARANTEE, "they need root and loop devices");
@@ -375,6 +376,7 @@ async fn fill_one(cluster: &TestCluster) -> anyhow::Result<()> {
 
 /// Simulates a thin volume whose pool is full. After a failed sync, the contents of the disk are unknown.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_exits_on_failed_sync_and_rejoins_after_restart() -> anyhow::Result<()> {
     let cluster = TestCluster::start("failing-sync", &[REGION], 3).await?;
     let nodes = cluster.nodes_of(REGION);

@@ -100,6 +100,7 @@ async fn corrupt_and_restart(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn lost_or_corrupt_image_is_rebuilt_from_snapshot_and_log() -> anyhow::Result<()> {
     let cluster = TestCluster::start("image", &[REGION], 3).await?;
     let mut writers = Writers::start(&cluster, REGION, 4).await?;

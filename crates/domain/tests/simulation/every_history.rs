@@ -8,7 +8,7 @@ mod history;
 mod known_faults;
 mod subject;
 
-use crate::settings::{history_events_max, newest_level};
+use crate::settings::{history_events_max, is_long, newest_level};
 use history::{Event, History, Layout};
 use kms_oracle::Violation;
 use std::cmp::Ordering;
@@ -98,6 +98,15 @@ fn shorter_events_max() -> usize {
     history_events_max().min(5)
 }
 
+/// Histories of partners take the longest to search. Outside the long tier, only the first of these subjects gets the
+/// full length.
+fn assert_partners_refuse(kinds: &[Kind]) {
+    for (position, kind) in kinds.iter().enumerate() {
+        let saved = usize::from(position > 0 && !is_long());
+        assert_promises_hold_in(Layout::PartnersAndWitness, *kind, shorter_events_max() - saved);
+    }
+}
+
 #[test]
 fn promises_hold_for_the_state_of_a_protected_key() {
     assert_promises_hold(Kind::Key, history_events_max());
@@ -133,16 +142,12 @@ fn promises_hold_for_multi_region_keys_and_kmip_objects() {
 
 #[test]
 fn partners_refuse_a_revoked_key_before_the_faults_end() {
-    for kind in [Kind::ImportedMaterial, Kind::Key, Kind::Grant, Kind::KeyPolicy] {
-        assert_promises_hold_in(Layout::PartnersAndWitness, kind, shorter_events_max());
-    }
+    assert_partners_refuse(&[Kind::Key, Kind::ImportedMaterial, Kind::Grant, Kind::KeyPolicy]);
 }
 
 #[test]
 fn partners_refuse_a_revoked_identity_before_the_faults_end() {
-    for kind in [Kind::AccessKey, Kind::Account, Kind::UserPolicy] {
-        assert_promises_hold_in(Layout::PartnersAndWitness, kind, shorter_events_max());
-    }
+    assert_partners_refuse(&[Kind::AccessKey, Kind::Account, Kind::UserPolicy]);
 }
 
 #[test]

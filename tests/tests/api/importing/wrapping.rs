@@ -54,6 +54,7 @@ async fn symmetric_material_imports_with_every_wrapping_option() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn other_specs_import_with_a_compatible_algorithm() -> anyhow::Result<()> {
     let Some(mut fixture) = Fixture::start(&[REGION], 1).await? else {
         return Ok(());

@@ -18,6 +18,7 @@ struct Pair {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn reference_can_use_every_data_key_pair() -> anyhow::Result<()> {
     compare("data key pairs", work_there).await
 }

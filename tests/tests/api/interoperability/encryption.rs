@@ -8,6 +8,7 @@ use kms_harness::service_model::{ENCRYPT, ENCRYPTION, RSA, SYMMETRIC};
 const PLAINTEXT_BYTES: usize = 190;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn each_side_decrypts_the_rsa_ciphertexts_of_the_other() -> anyhow::Result<()> {
     compare("RSA ciphertexts", is_accepted).await
 }

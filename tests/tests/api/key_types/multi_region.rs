@@ -11,6 +11,7 @@ use kms_harness::crypto_calls::{
 use kms_harness::service_model::{AGREE, ENCRYPT, MAC, SIGN, signing_algorithms};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn replicas_of_every_spec_interoperate() -> anyhow::Result<()> {
     let keys = Keys::in_regions(&[REGION, OTHER_REGION], &quick_specs()).await?;
     check_replicas(&keys).await?;

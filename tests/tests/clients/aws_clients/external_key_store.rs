@@ -23,6 +23,7 @@ fn block(heading: &str, language: &str) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn external_key_store_guide_runs_as_printed() -> anyhow::Result<()> {
     if python().is_none() {
         skipped("the guide to external key stores", Runtime::Python.absent());

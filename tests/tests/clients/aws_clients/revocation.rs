@@ -13,6 +13,7 @@ const PROGRAM: &str = "taken_away.py";
 const LONG: Duration = Duration::from_secs(55 * 60);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn revocation_takes_effect_on_every_node() -> anyhow::Result<()> {
     let [here, there] = REGIONS;
     let one_there = |plan: &mut Plan| drop(plan.regions.insert(there.to_owned(), [1].into()));

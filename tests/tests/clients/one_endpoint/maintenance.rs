@@ -113,6 +113,7 @@ async fn starting_balancer_keeps_a_connection_that_a_crashed_node_refuses() -> a
 
 /// A firewall closes the only node's port for callers, but not that of its probes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn stand_in_forwards_calls_after_a_false_alarm() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout {
@@ -246,6 +247,7 @@ async fn balancer_uses_a_region_once_its_names_resolve() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn status_fails_while_a_balancer_has_a_former_address_of_the_partner() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;
@@ -277,6 +279,7 @@ async fn status_fails_while_a_balancer_has_a_former_address_of_the_partner() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn status_reports_a_balancer_or_a_node_that_was_left_out() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout {

@@ -64,6 +64,7 @@ async fn break_glass(site: &Site, region: &str, lost: &str) -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn blocks_and_disables_hold_in_an_outage_and_after_it() -> anyhow::Result<()> {
     isolated_with_tools(async || {
         let mut site = Site::start(Layout::TWO_SITES).await?;

@@ -28,6 +28,7 @@ const FOLLOWER: u64 = 2;
 const LAGGING: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn killed_region_of_release_490e71a_loses_no_write() -> anyhow::Result<()> {
     open_region("490e71a").await
 }

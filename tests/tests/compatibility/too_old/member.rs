@@ -15,6 +15,7 @@ use kms_proto::floor::OLDEST_SERVED_LEVEL;
 const PLAINTEXT: &[u8] = b"kept";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_among_release_5ec3c94d_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
     try_rolling_upgrade("5ec3c94d", 13).await
 }

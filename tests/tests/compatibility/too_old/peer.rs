@@ -15,6 +15,7 @@ const OLD: &str = THREE_REGIONS[1];
 const THIRD: &str = THREE_REGIONS[2];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn peer_of_release_5ec3c94d_is_not_taken_for_dead_and_catches_up() -> anyhow::Result<()> {
     forget_a_region("5ec3c94d", true).await
 }

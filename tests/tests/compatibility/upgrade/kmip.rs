@@ -9,6 +9,7 @@ use kms_kmip::KmipOperation::Activate;
 use kms_kmip::requests::{import, name, on, register_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn objects_are_shared_with_the_previous_release_and_survive_an_outage() -> anyhow::Result<()> {
     let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());

@@ -12,6 +12,7 @@ use kms_harness::wait::until;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn revocations_work_beside_a_partner_of_the_previous_release() -> anyhow::Result<()> {
     let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());

@@ -27,6 +27,7 @@ fn files_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn recreated_region_keeps_the_history_of_its_node_ids() -> anyhow::Result<()> {
     let cluster = TestCluster::make("archive_folder", &[REGION], 1, |_| ()).await?;
     let node = NodeName::new(REGION, 1);

@@ -118,6 +118,7 @@ fn signal(process: &Child, signal: Signal) -> anyhow::Result<()> {
 
 /// A stopped node accepts connections but never responds, which is the slowest kind of failure to detect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn plugin_skips_silent_nodes_and_logs_no_secret() -> anyhow::Result<()> {
     let [home, other] = REGIONS;
     let cluster = TestCluster::start("plugin", &REGIONS, 3).await?;

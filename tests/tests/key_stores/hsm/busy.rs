@@ -23,6 +23,7 @@ fn inject(region: &HsmRegion, fault: Fault) {
 
 /// One of the key store's HSMs is also the only seal. The long form lasts a minute, on three nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn flaky_hsms_cause_only_retryable_errors() -> anyhow::Result<()> {
     let Some(mut region) = HsmRegion::make("hsm-busy", rounds(1, 3) as u64, |_| ()).await? else {
         return Ok(());

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 type Sample = (String, Vec<u8>);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn keys_survive_crashes_and_the_loss_of_either_hsm() -> anyhow::Result<()> {
     let Some(mut region) = HsmRegion::start("hsm-copies", 3).await? else {
         return Ok(());

@@ -10,6 +10,7 @@ use kms_harness::wait::{until, until_true};
 
 /// One HSM key is deleted after the backup, so connecting puts it back into the HSMs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restored_key_stores_are_disconnected_and_then_decrypt() -> anyhow::Result<()> {
     let Some(mut scene) = Scene::start("key_store_restore").await? else {
         return Ok(());

@@ -17,6 +17,7 @@ fn assert_refused(sites: &Sites, line: &str, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn home_is_dismissed_only_after_a_failover_and_can_then_be_unpaired() -> anyhow::Result<()> {
     let cluster = Sites::configure("dismiss_running", &[LOST, SUCCESSOR, WITNESS]).await?;
     use_region_store(&cluster, &cluster.nodes_of(SUCCESSOR)[0])?;

@@ -94,6 +94,7 @@ impl Grantee<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn grantee_loses_no_call_and_revocations_survive_the_failback() -> anyhow::Result<()> {
     let sites = Sites::start("protected_grants").await?;
     sites.protect(LOST).await?;

@@ -118,6 +118,7 @@ async fn second_failover_keeps_a_key_whose_deletion_was_cancelled() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn cancellation_outlasts_the_dismissal_of_its_site() -> anyhow::Result<()> {
     let sites = Sites::start("cancelled_at_owner").await?;
     let key = sites.create_copied_key().await?;
@@ -155,6 +156,7 @@ async fn cancellation_outlasts_the_dismissal_of_its_site() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn readmission_keeps_a_disable_from_behind_the_fence() -> anyhow::Result<()> {
     let mut sites = Sites::start("disabled_while_fenced").await?;
     let revoked = sites.create_key(OWNER, "alias/revoked", json!({})).await?;
@@ -187,6 +189,7 @@ async fn readmission_keeps_a_disable_from_behind_the_fence() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn returning_site_deactivates_only_what_its_successor_has_not_seen() -> anyhow::Result<()> {
     let sites = Sites::start("enabled_at_successor").await?;
     let enabled = signer(new_user(&sites.cluster, LOST, "enabled")?);
@@ -259,6 +262,7 @@ async fn deletion_that_a_restore_drops_is_listed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn access_key_that_a_lost_site_enabled_waits_for_an_operator() -> anyhow::Result<()> {
     let sites = Sites::start("enabled_at_lost_site").await?;
     let callers = [

@@ -200,6 +200,7 @@ async fn stand_in_refuses_what_the_addressed_copy_of_a_multi_region_key_refuses(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn both_policies_hold_if_a_lost_site_and_its_successor_replaced_one() -> anyhow::Result<()> {
     let sites = Sites::start("both_replaced").await?;
     let key = sites.create_replicated_key("alias/app").await?;
@@ -279,6 +280,7 @@ async fn successor_has_the_revocations_that_it_was_down_for() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn site_that_is_no_partner_has_the_revocations_that_it_was_down_for() -> anyhow::Result<()> {
     let cluster = TestCluster::make("no_partners", &[LOST, SUCCESSOR, WITNESS], 1, |_| ()).await?;
     make_witness(&cluster, WITNESS)?;
@@ -328,6 +330,7 @@ async fn lost_site_that_runs_has_its_successors_revocations() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn returning_site_serves_no_object_that_it_changed_and_its_successor_destroyed() -> anyhow::Result<()> {
     let sites = Sites::start("destroyed_after_edit").await?;
     let cluster = &sites.cluster;
@@ -513,6 +516,7 @@ async fn status_fails_while_a_revocation_has_no_majority() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn site_that_reaches_no_member_serves_and_says_so() -> anyhow::Result<()> {
     let sites = Sites::start("starts_alone").await?;
     let leaver = sites.create_caller("leaver").await?;

@@ -16,6 +16,7 @@ use serde_json::json;
 const TRUST: &str = r#"AssumeRolePolicyDocument={"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"111122223333"},"Action":"sts:AssumeRole"}}"#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn accepted_revocations_of_newer_subjects_apply_before_callers_enter() -> anyhow::Result<()> {
     let cluster = Sites::configure("earlier_restore", &[LOST, SUCCESSOR, WITNESS]).await?;
     let store = in_folder(&cluster.folder().join("backups"))?;

@@ -109,6 +109,7 @@ fn arns(keys: &[&str]) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn successor_manages_the_region_until_the_failback() -> anyhow::Result<()> {
     let sites = Sites::start("successor").await?;
     sites.protect_both().await?;
@@ -376,6 +377,7 @@ async fn restored_site_gets_the_successors_keys() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn recreated_site_lists_all_keys_or_none() -> anyhow::Result<()> {
     Box::pin(recreate(Sites::start("successor_recreate").await?, 20)).await
 }

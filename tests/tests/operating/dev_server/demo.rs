@@ -19,6 +19,7 @@ async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
     let cluster = TestCluster::make("demo", &THREE_REGIONS, 1, |_| ()).await?;
     demo::enable_stand_in(&cluster)?;

@@ -20,6 +20,7 @@ const KEY_ID: &str = "00000000-0000-0000-0000-000000000001";
 const MAC_KEY: [u8; 32] = [0xfb; 32];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn localstack_set_ups_work_with_any_credentials() -> anyhow::Result<()> {
     let ports = PortBlock::take()?;
     let mut scratch = Scratch::new("dev-emulator")?;

@@ -369,6 +369,7 @@ async fn three_renewals_and_a_restart_fail_no_call() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn expired_installation_recovers_by_the_runbook() -> anyhow::Result<()> {
     let sizes = if long() { vec![3, 3, 3] } else { vec![2, 1] };
     let mut site = Site::with_approvals(&sizes).await?;

@@ -224,6 +224,7 @@ async fn retire(installation: &Installation, imported: &str) -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn retiring_a_running_site_fails_no_call_of_a_protected_key() -> anyhow::Result<()> {
     let Some(program) = std::env::var_os("CONCORD_HAPROXY") else {
         skipped("retiring a site", "CONCORD_HAPROXY is not set");

@@ -200,6 +200,7 @@ async fn running_leader_is_retired_only_after_confirmation() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_is_added_in_five_steps_without_other_root_keys() -> anyhow::Result<()> {
     // Status connects to the endpoint, so the test reserves a port that refuses connections.
     let endpoint = tokio::net::TcpSocket::new_v4()?;
@@ -255,6 +256,7 @@ async fn apply_with_approvals_needs_a_second_operator() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn apply_adopts_a_changed_backup_store_but_not_an_emptied_one() -> anyhow::Result<()> {
     let topology = |folder| format!("backup.folder = '{folder}'\n{ONE_NODE}");
     let mut site = Site::start(&topology("first")).await?;

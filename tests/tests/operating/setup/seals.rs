@@ -42,6 +42,7 @@ pub(super) fn hsm_section(hsm: &SoftHsm, pin_file: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn backup_and_shares_restore_a_region_that_lost_its_hsm() -> anyhow::Result<()> {
     let Some(hsm) = SoftHsm::new("hsm-a") else {
         return Ok(());

@@ -50,6 +50,7 @@ fn files_in(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_restarts_once_its_reported_files_are_corrected() -> anyhow::Result<()> {
     let trial = unprivileged(Path::new("true")).output();
     if !nix::unistd::geteuid().is_root() || !trial.is_ok_and(|output| output.status.success()) {

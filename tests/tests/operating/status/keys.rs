@@ -25,6 +25,7 @@ fn metric(cluster: &Cluster, name: &str) -> anyhow::Result<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn deletion_and_expiry_warn_until_the_owner_acts() -> anyhow::Result<()> {
     let cluster = TestCluster::start("status-keys", &[US], 1).await?;
     deny_a_caller(&cluster).await?;

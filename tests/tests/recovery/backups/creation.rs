@@ -10,6 +10,7 @@ use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn follower_writes_no_scheduled_backup() -> anyhow::Result<()> {
     let cluster = start_with_stable_leader("follower", LOST).await?;
     let leader = wait_for_leader(&cluster, LOST).await?;

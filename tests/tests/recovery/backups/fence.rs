@@ -10,6 +10,7 @@ use kms_harness::service_model::{ENCRYPT, SYMMETRIC};
 use kms_proto::kms::v1::{DeleteImportedKeyMaterialRequest, GenerateRandomRequest};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn fenced_region_rejects_key_use_and_pauses_backups() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("fence", &[LOST], 1).await?;
     let mut kms = any_kms(&cluster, LOST)?;

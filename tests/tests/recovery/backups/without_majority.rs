@@ -7,6 +7,7 @@ use kms_harness::operators::{add_operator, two_operators};
 const ALL_REGIONS_RUNBOOK: &str = include_str!("../../../../docs/runbooks/all-regions-lost.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("few", &[LOST, OTHER], 1).await?;
     enable_approvals(&cluster).await?;

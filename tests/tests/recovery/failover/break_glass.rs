@@ -11,6 +11,7 @@ fn break_glass(cluster: &Cluster, here: &str, lost: &str) -> anyhow::Result<Valu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn split_brain_is_settled_and_every_ciphertext_decrypts() -> anyhow::Result<()> {
     let cluster = TestCluster::start("glass", &[LOST, SUCCESSOR], 1).await?;
     let links = RegionLinks::between(&cluster).await?;

@@ -33,6 +33,7 @@ async fn period(cluster: &Cluster, region: &str, key_id: &str) -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn partitioned_region_acknowledges_no_change_that_is_rolled_back() -> anyhow::Result<()> {
     let cluster = TestCluster::start("cut-off", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;

@@ -21,6 +21,7 @@ const PEER: &str = "eu-west-1";
 const SEVERAL_PULSES: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn brief_jump_of_all_clocks_deletes_nothing() -> anyhow::Result<()> {
     let cluster = TestCluster::start("clock-jump", &[REGION, PEER], 1).await?;
     let (node, mut kms) = (cluster.nodes_of(REGION).remove(0), any_kms(&cluster, REGION)?);
@@ -80,6 +81,7 @@ async fn brief_jump_of_all_clocks_deletes_nothing() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn node_that_starts_with_a_wrong_clock_is_not_ready() -> anyhow::Result<()> {
     let cluster = TestCluster::start("wrong-boot", &[REGION], 3).await?;
     let nodes = cluster.nodes();
@@ -155,6 +157,7 @@ async fn region_whose_log_time_ran_ahead_replicates_and_shows_lag() -> anyhow::R
 
 /// The waiting period in the backup has passed by the clock. The owner may have cancelled it after the backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_of_an_old_backup_serves_and_holds_deletions() -> anyhow::Result<()> {
     let mut cluster = TestCluster::start("old-backup", &[REGION], 1).await?;
     let mut kms = any_kms(&cluster, REGION)?;

@@ -79,6 +79,7 @@ async fn assert_foreign_backup_is_refused(cluster: &Cluster) -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn deleted_key_is_recoverable_until_a_destruction_begins() -> anyhow::Result<()> {
     let cluster = TestCluster::make("recover_key_seals", &[REGION], 1, |_| ()).await?;
     use_region_store(&cluster, &cluster.nodes()[0])?;

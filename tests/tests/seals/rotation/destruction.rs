@@ -69,6 +69,7 @@ async fn search(cluster: &Cluster, at_start: &BTreeSet<Vec<u8>>) -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn destroyed_material_cannot_be_recovered_from_the_disks_with_the_root_key() -> anyhow::Result<()> {
     let cluster = TestCluster::start("destruction", &[REGION], 3).await?;
     add_shamir(&cluster, REGION, "recovery")?;

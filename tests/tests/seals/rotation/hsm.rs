@@ -9,6 +9,7 @@ use kms_harness::test_cluster::TestCluster;
 use kms_proto::admin::v1::ConfirmRootKeyRotationRequest;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn nodes_that_share_a_token_generate_one_new_key() -> anyhow::Result<()> {
     let Some(hsm) = SoftHsm::new("shared") else {
         return Ok(());

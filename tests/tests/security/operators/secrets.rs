@@ -85,6 +85,7 @@ async fn use_marker_as_passphrase(cluster: &TestCluster, node: &NodeName) -> any
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn marker_in_any_secret_field_reaches_no_log_or_record() -> anyhow::Result<()> {
     let cluster = TestCluster::start("admin-secrets", &[US], 1).await?;
     let node = NodeName::new(US, 1);

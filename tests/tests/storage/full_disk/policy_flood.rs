@@ -26,6 +26,7 @@ async fn log_that_fills_the_disk_is_shortened_automatically() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn log_is_shortened_within_the_reserve() -> anyhow::Result<()> {
     on_small_disk(async |cluster, data| replace_policy_repeatedly(cluster, data, 0).await).await
 }

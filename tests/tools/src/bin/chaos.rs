@@ -52,7 +52,7 @@ struct Arguments {
     /// and the tools of scripts/install-test-tools.
     #[arg(long, conflicts_with_all = ["long", "part", "only", "other_program"])]
     production: bool,
-    /// Take random steps for this long, instead of the few that CI runs.
+    /// Take random steps for this long, instead of four fixed ones.
     #[arg(long, requires = "production", value_parser = clap::value_parser!(u64).range(1..=60))]
     minutes: Option<u64>,
     /// Take these steps, each as a run prints it: `TASK[+MISHAP][@SITE][!]`. With `!`, all nodes restart afterwards.

@@ -9,6 +9,7 @@ use kms_harness::scratch::copy_folder;
 use kms_harness::test_cluster::append_config;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restored_site_takes_revocations_from_its_partners_record() -> anyhow::Result<()> {
     let mut sites = Sites::start("record_after_restore").await?;
     let disabled = sites.create_replicated_key("alias/disabled").await?;
@@ -58,6 +59,7 @@ async fn restored_site_takes_revocations_from_its_partners_record() -> anyhow::R
 
 /// The site loses its disks before its last change has reached the backup store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_from_the_newest_source_applies_a_recorded_disable_itself() -> anyhow::Result<()> {
     let cluster = Sites::configure("record_after_newest", &[LOST, SUCCESSOR, WITNESS]).await?;
     let (store, earlier) = (cluster.folder().join("backups"), cluster.folder().join("earlier"));

@@ -130,6 +130,7 @@ async fn create_key(site: &Site, account: &str, region: &str) -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn partners_protect_every_account_that_does_not_opt_out() -> anyhow::Result<()> {
     let mut site = Site::new()?;
     site.change(PARTNERS).await?;

@@ -114,6 +114,7 @@ const CASES: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn every_changed_field_is_refused_or_yields_a_step() -> anyhow::Result<()> {
     // Apply succeeds, although no balancer runs.
     let mut site = Site::start(BASE).await?;

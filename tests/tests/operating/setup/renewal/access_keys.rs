@@ -8,6 +8,7 @@ export AWS_PROFILE=$(sed -n 's/^\[\(.*\)\]$/\1/p' prod/aws/credentials | head -1
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn operator_without_a_caller_certificate_applies_drills_and_uses_keys() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1, 1, 1]).await?;
     site.start_nodes()?;

@@ -49,6 +49,7 @@ async fn renewal_reports_an_expiring_ca_and_does_not_outlast_it() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn lost_ca_keys_are_replaced_by_the_runbook() -> anyhow::Result<()> {
     let mut site = Site::with_approvals(&[2, 1]).await?;
     site.start_nodes()?;
@@ -71,6 +72,7 @@ async fn lost_ca_keys_are_replaced_by_the_runbook() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn status_fails_while_files_would_prevent_a_restart() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1]).await?;
     site.start_nodes()?;

@@ -29,6 +29,7 @@ fn list_as(folder: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn revocation_covers_renewals_and_a_request_replaces_the_key() -> anyhow::Result<()> {
     if Command::new("openssl").arg("version").output().is_err() {
         skipped("signing requests and revocation", "there is no openssl");

@@ -60,6 +60,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn revocation_reaches_open_connections_and_returning_nodes() -> anyhow::Result<()> {
     let mut site = Site::generate(&[3, 1]).await?;
     site.start_nodes()?;
@@ -132,6 +133,7 @@ async fn returning_site_learns_of_a_revocation_from_the_witness() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn status_warns_until_a_list_is_saved() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1]).await?;
     site.start_nodes()?;
@@ -239,6 +241,7 @@ async fn neither_an_older_folder_nor_a_restore_readmits_an_operator() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn setup_names_a_removed_operator_until_the_revocation() -> anyhow::Result<()> {
     let mut site = Site::generate(&[1]).await?;
     site.start_nodes()?;

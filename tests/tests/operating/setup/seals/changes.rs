@@ -12,6 +12,7 @@ const APPLY: &str = "kmsctl setup apply topology.toml --out out";
 const BACKUP: &str = "--from before.backup --although-behind";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn move_to_an_hsm_survives_restarts_and_restores() -> anyhow::Result<()> {
     let Some(hsm) = SoftHsm::new("hsm-a") else {
         return Ok(());

@@ -17,6 +17,7 @@ const PAGE: &str = include_str!("../../../../../docs/operations/seals.md");
 const LOCKOUT_AFTER: usize = 3;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier"]
 async fn tpm_opens_a_node_and_shares_outlive_the_tpm() -> anyhow::Result<()> {
     let mut site = Site::new("tpm")?;
     let Some(mut tpm) = Tpm::new("TPM seal", &site.path("tpm")) else {

@@ -39,6 +39,7 @@ async fn in_bucket(test: &str) -> anyhow::Result<Option<(Scene, S3Proxy, S3Serve
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn emptied_segment_loses_neither_earlier_nor_later_keys() -> anyhow::Result<()> {
     let mut scene = Scene::plan("emptied", 1).await?.start().await?;
     fs::write(needed_file(&mut scene, "segment").await?, "")?;
@@ -49,6 +50,7 @@ async fn emptied_segment_loses_neither_earlier_nor_later_keys() -> anyhow::Resul
 
 /// Each mishap follows a rehearsal, so the next one is an hour away.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn inspection_repairs_resized_and_missing_files() -> anyhow::Result<()> {
     let mut since = Instant::now();
     let mut scene = Scene::plan("inspection", 1).await?.start().await?;
@@ -72,6 +74,7 @@ async fn inspection_repairs_resized_and_missing_files() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn rehearsal_repairs_flipped_bits_and_is_shown_to_operators() -> anyhow::Result<()> {
     let mut scene = Scene::plan("rehearsal", 1).await?;
     scene.sections += "rehearse_every_s = 1";

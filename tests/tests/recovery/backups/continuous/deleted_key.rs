@@ -9,6 +9,7 @@ use kms_harness::ledger::decrypt;
 use kms_harness::seals::assert_fails;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn deleted_key_is_found_in_the_log_of_an_ancestor() -> anyhow::Result<()> {
     let mut scene = Scene::plan("recover_key_restored", 1).await?;
     // No full backup ever has the key.

@@ -38,6 +38,7 @@ fn relations(scene: &Scene) -> anyhow::Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn second_installation_needs_a_takeover_and_deletes_nothing() -> anyhow::Result<()> {
     let mut first = Scene::plan("first", 1).await?.start().await?;
     let mut second = beside(&first).await?;
@@ -94,6 +95,7 @@ async fn second_installation_needs_a_takeover_and_deletes_nothing() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn practice_restore_beside_a_busy_region_writes_nothing() -> anyhow::Result<()> {
     let mut production = Scene::plan("busy", 1).await?.start().await?;
     let copy = restore_copy(&mut production).await?;
@@ -121,6 +123,7 @@ async fn practice_restore_beside_a_busy_region_writes_nothing() -> anyhow::Resul
 
 /// The copy cannot tell an idle region from a lost one, so it uses the store until that region objects.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn idle_region_takes_its_store_back_from_a_practice_restore() -> anyhow::Result<()> {
     let mut production = Scene::plan("idle", 1).await?.start().await?;
     let node = production.cluster.node(&production.cluster.nodes()[0]);
@@ -135,6 +138,9 @@ async fn idle_region_takes_its_store_back_from_a_practice_restore() -> anyhow::R
     let real_key = production.use_new_key().await?;
     copy.held_back_key().await?;
     copy.cluster.passed();
+
+    // A restore asks for a review if another history was written last, and the copy wrote until it was stopped.
+    production.use_new_key().await?;
     production
         .expect(
             "backup_store_conflict",
@@ -162,6 +168,7 @@ async fn idle_region_takes_its_store_back_from_a_practice_restore() -> anyhow::R
 
 /// The restore cannot compare its file with the store, so the restored region does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn region_restored_without_its_store_does_not_supersede_newer_keys() -> anyhow::Result<()> {
     let mut scene = Scene::plan("store-returns", 1).await?.start().await?;
     let file = scene.cluster.folder().join("manual.backup");
@@ -206,6 +213,7 @@ async fn region_restored_without_its_store_does_not_supersede_newer_keys() -> an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn running_region_does_not_claim_a_wrongly_mounted_store() -> anyhow::Result<()> {
     let mut owner = Scene::plan("owner", 1).await?.start().await?;
     let stranger = Scene::plan("stranger", 1).await?.start().await?;

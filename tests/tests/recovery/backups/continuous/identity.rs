@@ -98,6 +98,7 @@ async fn unshared_folders_of_release_2e288734_hold_keys_back_after_its_upgrade()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn new_keys_wait_until_a_lost_mount_returns_or_another_is_adopted() -> anyhow::Result<()> {
     let mut scene = Scene::plan("unmounted", 1).await?.start().await?;
     toggle_mount(&scene.folder)?;

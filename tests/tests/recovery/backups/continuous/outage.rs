@@ -34,6 +34,7 @@ async fn material_in_use(kms: &mut Kms, key_id: &str) -> anyhow::Result<Option<S
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn existing_keys_work_and_new_keys_wait_while_the_store_is_down() -> anyhow::Result<()> {
     let Some(mut server) = S3Server::start("an outage of the backup store").await? else {
         return Ok(());

@@ -13,6 +13,7 @@ use kms_proto::kms::v1::DeleteImportedKeyMaterialRequest;
 use std::fs;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn restore_to_an_earlier_time_undoes_a_deletion_of_material() -> anyhow::Result<()> {
     let mut cluster = TestCluster::make("point-in-time", &[LOST], 1, |_| ()).await?;
     let sections = in_folder(&cluster.folder().join("backups"))?;
