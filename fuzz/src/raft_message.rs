@@ -79,6 +79,7 @@ fn header() -> pb::CallHeader {
         boot_count: 5,
         boot_nonce: Bytes::from_static(&[9; 16]),
         target_node_id: 1,
+        generation: 0,
     }
 }
 
@@ -88,6 +89,7 @@ fn membership() -> pb::Membership {
         node_id: node_id.into(),
         store_id: vec![node_id; 16].into(),
         address: format!("127.0.0.1:700{node_id}"),
+        generation: 0,
     };
     let voters = [vec![1, 2, 3], vec![1, 2]];
     pb::Membership {
@@ -97,5 +99,6 @@ fn membership() -> pb::Membership {
             address: String::new(),
             ..member(4)
         }],
+        generation: 0,
     }
 }

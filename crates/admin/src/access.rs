@@ -1,12 +1,16 @@
 //! Decides whether an admin call may run, from the caller's role and from a second operator's approval.
 
 pub(crate) mod approval;
+mod recovery;
 pub(crate) mod rules;
 mod subjects;
 
 use crate::AdminParts;
+use approval::Signer;
 use http::HeaderMap;
+use kms_domain::vocabulary::Timestamp;
 use kms_domain::{KmsError, State};
+use kms_platform::config::Config;
 use kms_platform::errors::{ERROR_DOMAIN, OperationError, status};
 use kms_platform::identity::{Operator, Role};
 use kms_proto::admin_access::{CAUSE_ADMIN_ACCESS, REQUEST_CODE_KEY};
@@ -15,6 +19,7 @@ use kms_service::audit::{AuditPayload, non_empty_json};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::collections::HashMap;
+use std::sync::Arc;
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -26,21 +31,24 @@ pub(crate) struct Rule<Q> {
     pub(crate) name: &'static str,
     role: Role,
     subject: Option<fn(&Q, &State) -> Subject>,
+    /// The regions whose approved recovery covers a request.
+    recoveries: fn(&Q, &State) -> Vec<String>,
 }
 
 /// The reason why a call may not run.
-pub(crate) struct Refusal {
-    pub(crate) error: OperationError,
+pub struct Refusal {
+    /// The error for the caller.
+    pub error: OperationError,
     /// Present if an approval would let the call run.
-    pub(crate) request_code: Option<String>,
+    pub request_code: Option<String>,
 }
 
-impl From<OperationError> for Refusal {
+impl From<OperationError> for Box<Refusal> {
     fn from(error: OperationError) -> Self {
-        Self {
+        Box::new(Refusal {
             error,
             request_code: None,
-        }
+        })
     }
 }
 
@@ -50,11 +58,17 @@ impl<Q> Rule<Q> {
             name,
             role,
             subject: None,
+            recoveries: |_, _| Vec::new(),
         }
     }
 
     const fn with_subject(mut self, subject: fn(&Q, &State) -> Subject) -> Self {
         self.subject = Some(subject);
+        self
+    }
+
+    const fn in_recoveries(mut self, recoveries: fn(&Q, &State) -> Vec<String>) -> Self {
+        self.recoveries = recoveries;
         self
     }
 
@@ -72,45 +86,61 @@ impl<Q> Rule<Q> {
         request: &Q,
         headers: &HeaderMap,
     ) -> Result<Option<String>, Box<Refusal>> {
-        check_role(self.name, self.role, caller).map_err(refuse)?;
-
         let view = node.raft.view();
+        let context = (&node.config, &*view.state, node.clock.now());
+        self.check_in(context, || node.signer(&view.state), caller, request, headers)
+    }
+
+    /// Like [`Self::check`], for a node that may be sealed.
+    pub(crate) fn check_in(
+        &self,
+        (config, state, now): (&Config, &State, Timestamp),
+        signer: impl FnOnce() -> Result<Arc<Signer>, OperationError>,
+        caller: &Operator,
+        request: &Q,
+        headers: &HeaderMap,
+    ) -> Result<Option<String>, Box<Refusal>> {
+        check_role(self.name, self.role, caller)?;
+
         let subject = match self.subject {
-            Some(describe) if node.config.admin.approvals => {
-                describe(request, &view.state).map_err(refuse)?
-            }
+            Some(describe) if config.admin.approvals => describe(request, state)?,
             _ => None,
         };
         let Some(subject) = subject else {
             return Ok(None);
         };
-        find_approver(node, &view.state, caller, subject, headers).map(Some)
+        let recoveries = (self.recoveries)(request, state);
+        find_approver(&*signer()?, (subject, recoveries), caller, headers, now).map(Some)
     }
 }
 
-/// Returns the second operator whose approval of `subject` is in `headers`.
+/// Returns the second operator whose approval of `subject`, or of one of the recoveries, is in `headers`.
 fn find_approver(
-    node: &AdminParts,
-    state: &State,
+    signer: &Signer,
+    (subject, recoveries): (String, Vec<String>),
     caller: &Operator,
-    subject: String,
     headers: &HeaderMap,
+    now: Timestamp,
 ) -> Result<String, Box<Refusal>> {
-    let tokens = approval::Tokens::new(&node.keyring, state, subject).map_err(refuse)?;
-    match tokens.find_approver(&caller.name, headers, node.clock.now()) {
-        Ok(approver) => Ok(approver),
-        Err(problem) => Err(Box::new(Refusal {
-            error: denied(format!(
-                "{} needs the approval of a second operator{problem}",
-                node.config.region
-            )),
-            request_code: Some(tokens.request_code(&caller.name)),
-        })),
+    for region in recoveries {
+        let tokens = signer.tokens(recovery::subject(&region))?;
+        if let Ok(approver) = tokens.find_approver(&caller.name, headers, now) {
+            return Ok(approver);
+        }
     }
-}
 
-fn refuse(error: OperationError) -> Box<Refusal> {
-    Box::new(error.into())
+    let tokens = signer.tokens(subject)?;
+    tokens
+        .find_approver(&caller.name, headers, now)
+        .map_err(|problem| {
+            Box::new(Refusal {
+                error: denied(format!(
+                    "{} needs the approval of a second operator{problem}",
+                    signer.region
+                )),
+                request_code: Some(tokens.request_code(&caller.name)),
+            })
+        })
 }
 
 /// Returns the name of `call` and the error for `caller`, if the caller's role does not allow that call.

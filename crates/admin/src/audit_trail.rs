@@ -7,6 +7,7 @@ use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_service::audit::Position;
+use kms_trail::node_id_of;
 
 /// The listing name that pagination markers are bound to.
 const LISTING: &str = "SearchAuditTrail";
@@ -77,7 +78,7 @@ impl AdminCall {
         let page = self.audit.search_region(&filter, &position, limit).await;
 
         let events = page.events.into_iter().map(|(node_id, line)| v1::AuditEvent {
-            node_id,
+            node_id: node_id_of(node_id),
             record: line.text,
         });
         let unsearched = page.silent.into_iter();
@@ -90,7 +91,10 @@ impl AdminCall {
             alias_target,
             has_archive: self.audit.archive().is_some(),
             unsearched: unsearched
-                .map(|(node_id, problem)| v1::UnsearchedNode { node_id, problem })
+                .map(|(node_id, problem)| v1::UnsearchedNode {
+                    node_id: node_id_of(node_id),
+                    problem,
+                })
                 .collect(),
         })
     }

@@ -44,6 +44,8 @@ pub(crate) struct AdminCall {
     pub(crate) role: Role,
     /// Present if the client repeats the call after [`OperationError::in_progress`]. The repetitions share it.
     pub(crate) progress_token: Option<String>,
+    /// The second operator, if the call needed one.
+    pub(crate) approved_by: Option<String>,
     missed_lists: Option<MissedLists>,
 }
 
@@ -65,8 +67,13 @@ impl AdminCall {
             call,
             role,
             progress_token,
+            approved_by: None,
             missed_lists,
         })
+    }
+
+    pub(crate) fn parts(&self) -> Arc<AdminParts> {
+        Arc::clone(&self.parts)
     }
 
     /// Returns the operator's name from the client certificate.

@@ -2,7 +2,7 @@
 
 use kms_domain::vocabulary::{Epoch, Timestamp};
 use kms_proto::admin::v1;
-use kms_raft::NodeStatus;
+use kms_raft::{MemberStatus, NodeId, NodeStatus};
 
 /// Converts a timestamp to protobuf's seconds and nanoseconds.
 pub(crate) fn time(at: Timestamp) -> prost_types::Timestamp {
@@ -28,19 +28,21 @@ pub(crate) fn epoch(epoch: &Epoch) -> v1::Epoch {
 
 /// Lists the Raft members as this node knows them.
 pub(crate) fn members(status: &NodeStatus) -> Vec<v1::Member> {
-    status
-        .members
-        .iter()
-        .map(|member| v1::Member {
-            node_id: member.node_id,
-            store_id: member.store_id.to_string(),
-            raft_address: member.address.clone(),
-            voter: member.voter,
-            leader: status.leader == Some(member.node_id),
-            matched_index: member.matched_index,
-            last_heard_ms: member.last_heard_ms,
-        })
-        .collect()
+    let members = status.members.iter();
+    members.map(|known| member(known, status.leader)).collect()
+}
+
+pub(crate) fn member(member: &MemberStatus, leader: Option<NodeId>) -> v1::Member {
+    v1::Member {
+        node_id: member.node_id,
+        store_id: member.store_id.to_string(),
+        generation: member.generation,
+        raft_address: member.address.clone(),
+        voter: member.voter,
+        leader: leader == Some(member.node_id),
+        matched_index: member.matched_index,
+        last_heard_ms: member.last_heard_ms,
+    }
 }
 
 #[cfg(test)]

@@ -64,8 +64,8 @@ impl Dispatch {
         // The intent record names the approver, so the check comes first. Its refusal is audited below.
         let checked = match (request.as_mut(), ready) {
             (Ok(request), Ok(())) => request.check(&parts, &operator.identity, &headers),
-            (Err(error), _) => Err(Box::new(error.clone().into())),
-            (_, Err(error)) => Err(Box::new(error.into())),
+            (Err(error), _) => Err(error.clone().into()),
+            (_, Err(error)) => Err(error.into()),
         };
         let request_code = checked
             .as_ref()
@@ -74,11 +74,7 @@ impl Dispatch {
 
         let shared = Arc::clone(&service);
         let role = operator.identity.role;
-        let progress_token = headers
-            .get(PROGRESS_HEADER)
-            .and_then(|token| token.to_str().ok())
-            .filter(|token| token.len() <= PROGRESS_TOKEN_BYTES_MAX)
-            .map(str::to_owned);
+        let progress_token = progress_token(&headers);
         let execute = move |call, mut request: Box<dyn AdminRequest>| async move {
             if let Err(refusal) = checked {
                 request.zeroize_secrets();
@@ -96,6 +92,12 @@ impl Dispatch {
         let response = result.map_err(|error| error_status(&error, request_code))?;
         response.into_http()
     }
+}
+
+/// Returns the token with which a client offers to repeat a long call.
+pub(crate) fn progress_token(headers: &HeaderMap) -> Option<String> {
+    let token = headers.get(PROGRESS_HEADER)?.to_str().ok()?;
+    (token.len() <= PROGRESS_TOKEN_BYTES_MAX).then(|| token.to_owned())
 }
 
 /// The request of any admin call, with its rule and its handler.
@@ -189,13 +191,14 @@ where
         self.audited.request.zeroize_secrets();
     }
 
-    fn execute(self: Box<Self>, node: AdminCall) -> Execution {
+    fn execute(self: Box<Self>, mut node: AdminCall) -> Execution {
         let Self {
             audited,
             handler,
             respond,
             ..
         } = *self;
+        node.approved_by = audited.approved_by;
         Box::pin(async move {
             let response = handler(node, audited.request).await?;
             Ok(Box::new(TypedResponse { response, respond }) as Box<dyn AdminResponse>)

@@ -33,6 +33,7 @@ mod membership;
 mod protection;
 mod proxy_stores;
 mod raise_feature_level;
+mod rebuild;
 mod recover_key;
 mod recovery;
 mod region_identity;
@@ -43,10 +44,11 @@ mod revocation_lists;
 mod seals;
 mod trigger_snapshot;
 
-pub use access::{error_status, role_denial};
+pub use access::{Refusal, error_status, role_denial};
 pub use certificates::{get_certificates, install_certificates};
 pub use kmip::kmip_problems;
 pub use protection::protection_problem;
+pub use rebuild::Rebuilder;
 pub use region_status::is_split_brain;
 pub use revocation_lists::{install_revocation_lists, revoked_certificates};
 
@@ -124,6 +126,8 @@ pub struct AdminParts {
     pub tls: ListenerTls,
     /// Whether the node's files would start it again.
     pub restart_check: kms_platform::restart_check::RestartCheck,
+    /// Gives the node new data.
+    pub rebuilder: Arc<Rebuilder>,
     /// The commit that the node reports.
     pub commit: &'static str,
     /// When the node started.

@@ -74,8 +74,16 @@ impl AdminCall {
 
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.remove_node(request.node_id, deadline).await?;
-        let members = members(&self.raft.status());
-        Ok(v1::RemoveNodeResponse { members })
+
+        // A verifier of exported audit trails learns from this response whose trail may be lost.
+        let former = self.raft.former_members();
+        let removed = former.iter().find(|member| member.node_id == request.node_id);
+        Ok(v1::RemoveNodeResponse {
+            members: members(&self.raft.status()),
+            generation: removed
+                .map(|member| member.generation)
+                .filter(|number| *number > 0),
+        })
     }
 
     /// Transfers leadership to the given voter, or by default to the most up-to-date one.

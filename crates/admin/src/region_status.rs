@@ -6,7 +6,7 @@ mod key_warnings;
 pub use health::is_split_brain;
 
 use crate::call::AdminCall;
-use crate::convert::{members, time};
+use crate::convert::{member, members, time};
 use kms_domain::vocabulary::Timestamp;
 use kms_platform::errors::OperationError;
 use kms_platform::readiness::ReadinessStatus;
@@ -83,6 +83,15 @@ impl AdminCall {
                     since: trail.oldest_ms.map(|ms| time(Timestamp(ms))),
                 })
             },
+            is_formatted: true,
+            former_members: self
+                .raft
+                .former_members()
+                .iter()
+                .map(|former| member(former, None))
+                .collect(),
+            reuses_node_ids: self.raft.reuses_node_ids(),
+            ..self.rebuilder.status()
         })
     }
 }

@@ -47,6 +47,7 @@ use crate::commands::migrate::MigrateCommand;
 use crate::commands::multi_region::promote::Promote;
 use crate::commands::multi_region::replicate::Replicate;
 use crate::commands::multi_region::replication::ReplicationCommand;
+use crate::commands::recover::Recover;
 use crate::commands::recovery::backup::BackupCommand;
 use crate::commands::recovery::council::CouncilCommand;
 use crate::commands::recovery::failover::DisasterCommand;
@@ -75,6 +76,8 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     /// Check all regions, and show each problem with the command to run next
     Status(Status),
+    /// Bring all regions back to health after the loss of a node, a site or its disks
+    Recover(Recover),
     /// Open the operator console, which shows all regions in a browser and guides a failover
     Console(Console),
     /// Approve another operator's request

@@ -13,6 +13,7 @@ pub(crate) mod kubernetes_plugin;
 pub(crate) mod local;
 pub(crate) mod migrate;
 pub(crate) mod multi_region;
+pub(crate) mod recover;
 pub(crate) mod recovery;
 pub(crate) mod region;
 pub(crate) mod seal;
@@ -44,6 +45,7 @@ pub(crate) async fn run(session: &Session, command: &Command) -> Result<(), Fail
 async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
     match command {
         Command::Status(command) => command.run(session).await,
+        Command::Recover(command) => Box::pin(command.run(session)).await,
         Command::Console(command) => command.run(session).await,
         Command::Approve(command) => Box::pin(command.run(session)).await,
         Command::Keys(command) => command.run(session).await,

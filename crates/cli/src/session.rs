@@ -56,6 +56,14 @@ impl Session {
         session
     }
 
+    /// Returns a copy that selects the context called `name`, and only its node at `endpoint` if that is given.
+    pub(crate) fn in_context(&self, name: &str, endpoint: Option<&str>) -> Self {
+        let mut session = self.clone();
+        session.options.context = Some(name.to_owned());
+        session.options.endpoint = endpoint.map(str::to_owned);
+        session
+    }
+
     /// The output format.
     pub(crate) fn format(&self) -> Format {
         self.options.output

@@ -1,4 +1,5 @@
-//! Turns the status responses of a cluster's nodes into one summary per region and a list of problems.
+//! Turns the status responses of a cluster's nodes into one summary per region, a list of problems, and a plan
+//! that leads back to health.
 //!
 //! The crate is pure: the caller queries the nodes, passes the [`Observations`] to [`diagnose`], and presents
 //! the [`Report`]. `kmsctl status` is such a caller. Strings in a report can contain text from servers, so
@@ -13,6 +14,7 @@ mod answers;
 mod catalog;
 mod layout;
 mod observation;
+mod plan;
 mod report;
 mod rules;
 mod summary;
@@ -29,6 +31,7 @@ pub use observation::{
     ContextObservation, HttpEndpoint, NodeError, NodeObservation, Observations, OwnCertificate,
     TopologyDifference,
 };
+pub use plan::{Action, Decision, Step, has_no_data};
 pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
 };
@@ -49,5 +52,6 @@ pub fn diagnose(observations: &Observations) -> Report {
             .map(|region| summary::summarize(&topology, region, &problems))
             .collect(),
         problems,
+        plan: plan::steps(&topology),
     }
 }

@@ -4,7 +4,7 @@
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-use crate::{Answer, HttpEndpoint, ProblemKind, StandIn};
+use crate::{Answer, HttpEndpoint, ProblemKind, StandIn, Step};
 
 /// The state of all regions.
 #[derive(Clone, Debug, Serialize)]
@@ -16,6 +16,8 @@ pub struct Report {
     pub regions: Vec<RegionSummary>,
     /// The problems, the most severe first.
     pub problems: Vec<Problem>,
+    /// The steps back to health, which `kmsctl recover` takes.
+    pub plan: Vec<Step>,
 }
 
 /// How urgently an operator has to act.

@@ -28,9 +28,9 @@ pub(crate) use backup_checks::proof_age_s;
 pub(crate) use backups::{backup_state, continuous_backup};
 pub use certificates::CERTIFICATE_WARNING_S;
 pub(crate) use certificates::first_certificate_expiry;
-pub(crate) use nodes::{builds, worst_clock_offset_ms};
+pub(crate) use nodes::{builds, silent_members, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
-pub(crate) use seals::unsealed;
+pub(crate) use seals::{is_sealed, unsealed};
 
 use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind, Severity};
@@ -142,6 +142,11 @@ impl Problem {
             }
         }
         self
+    }
+
+    /// Refers to the plan, which `kmsctl recover` carries out when it runs in `region`.
+    fn recover(self, purpose: &str, topology: &Topology<'_>, region: &Region<'_>) -> Self {
+        self.run(purpose, [topology.command(region, &["recover"])])
     }
 
     fn show_nodes(self, topology: &Topology<'_>, region: &Region<'_>) -> Self {

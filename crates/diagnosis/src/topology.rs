@@ -212,12 +212,22 @@ impl<'a> Topology<'a> {
     /// Whether `region` has quorum, as seen by the observer or by any peer. A region below the floor counts as
     /// up, because it needs an upgrade and must never be declared lost instead.
     pub(crate) fn is_up(&self, region: &Region<'_>) -> bool {
-        region.has_quorum()
-            || self.is_below_floor(region)
-            || self
-                .links_to(region)
-                .iter()
-                .any(|link| link.state == LinkState::Up)
+        region.has_quorum() || self.is_below_floor(region) || self.is_reached_as_paired(region)
+    }
+
+    /// Whether a peer reaches the incarnation of `region` that it has pinned.
+    pub(crate) fn is_reached_as_paired(&self, region: &Region<'_>) -> bool {
+        self.links_to(region)
+            .iter()
+            .any(|link| link.state == LinkState::Up)
+    }
+
+    /// Whether a peer reaches another incarnation of `region` than the observer does.
+    pub(crate) fn is_reached_as_another(&self, region: &Region<'_>) -> bool {
+        let links = self.links_to(region);
+        links
+            .iter()
+            .any(|link| link.state == LinkState::Up && !region.has_incarnation(&link.peer.incarnation))
     }
 
     /// Whether a region with quorum has declared `region` lost and has not seen it return.
@@ -368,8 +378,33 @@ impl<'a> Region<'a> {
     pub(crate) fn best_node(&self) -> Option<&'a RegionStatusResponse> {
         let nodes = self.nodes.iter().copied();
         nodes
-            .filter(|node| is_bootstrapped(node))
+            .filter(|node| is_bootstrapped(node) && !self.is_replaced(node))
             .max_by_key(|node| rank(node))
+    }
+
+    /// Whether a node has an incarnation that a restore on the region's other nodes has superseded.
+    pub(crate) fn is_replaced(&self, node: &RegionStatusResponse) -> bool {
+        let standing = |incarnation: &str| {
+            let nodes = self.nodes.iter().filter(|node| node.incarnation == incarnation);
+            nodes.map(|node| claim(node)).max()
+        };
+        let mut others = self.nodes.iter().filter(|other| is_bootstrapped(other));
+        is_bootstrapped(node)
+            && others.any(|other| {
+                let is_rebuilt = other.generation > 0 || node.generation > 0;
+                is_rebuilt
+                    && (standing(&other.incarnation), &other.incarnation)
+                        > (standing(&node.incarnation), &node.incarnation)
+            })
+    }
+
+    pub(crate) fn has_incarnation(&self, incarnation: &str) -> bool {
+        self.best_node()
+            .is_some_and(|node| node.incarnation == incarnation)
+    }
+
+    pub(crate) fn fence_cause(&self) -> Option<&str> {
+        self.health.as_ref()?.fence_cause.as_deref()
     }
 
     /// Whether a node that responded is in contact with a majority.
@@ -474,6 +509,13 @@ fn has_quorum(node: &RegionStatusResponse) -> bool {
 /// Why the node cannot write its audit trail.
 pub(crate) fn audit_problem(node: &RegionStatusResponse) -> Option<&str> {
     node.audit_trail.as_ref()?.problem.as_deref()
+}
+
+/// Orders incarnations by their claim to be the region: one that serves, else the latest restore, else the larger one.
+fn claim(node: &RegionStatusResponse) -> (bool, u32, usize) {
+    let serves = has_quorum(node) && node.fenced_reason.is_none();
+    let generations = node.members.iter().map(|member| member.generation);
+    (serves, generations.max().unwrap_or(0), node.members.len())
 }
 
 /// Orders nodes by how current their view of the region is.

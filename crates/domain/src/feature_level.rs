@@ -213,6 +213,9 @@ pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
 /// partners' multi-Region keys.
 pub const PARCELS_LEVEL: u32 = 15;
 
+/// A node can rejoin under its old id with a disk of a higher generation.
+pub const GENERATIONS_LEVEL: u32 = 15;
+
 /// A region can protect accounts by default, and an account can opt out of that when it is created.
 pub const DEFAULT_PROTECTION_LEVEL: u32 = 15;
 

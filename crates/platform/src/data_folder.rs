@@ -1,6 +1,7 @@
 //! The settings with which a node opens its data folder.
 
 mod disk;
+pub mod rebuild;
 
 pub use disk::NodeDisk;
 

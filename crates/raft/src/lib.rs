@@ -45,7 +45,7 @@ pub use node::{
     NodeOptions, NodeStatus, ReadHealth, Role, Started,
 };
 pub use replay::{Replay, ReplayEntry, surviving_state};
-pub use restore::{first_free_node_id, member_ids, state_hash, write_restored_state};
+pub use restore::{member_ids, state_hash, used_disks, write_restored_state};
 pub use settings::{RaftSettings, transfer_time};
 pub use state_machine::{AppliedId, DiscardEvents, EmittedEffect, EventRecorder, View};
 pub use type_config::NodeId;

@@ -56,13 +56,14 @@ pub(crate) use quorum::is_quorum;
 pub(crate) use read::ReadIndexError;
 pub use stalls::LogStalls;
 pub use start::{NodeOptions, Started};
+pub(crate) use status::newest_disks;
 pub use status::{MemberStatus, NodeStatus, Role};
 
 use crate::error::{ProposeError, ReadError};
 use crate::network::{Admission, Exclusion, LocalNode, Peer, Peers, RaftService, SnapshotInbox, VoteStream};
 use crate::settings::RaftSettings;
 use crate::state_machine::{SnapshotRequest, StateMachine, View};
-use crate::type_config::{NodeId, TypeConfig, removed_from};
+use crate::type_config::{NodeId, TypeConfig, removed_as, removed_from};
 
 pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -153,10 +154,15 @@ impl Core {
     /// Why this node is excluded from the region, according to a recent report by a member or to its own log.
     fn exclusion(&self) -> Option<Exclusion> {
         let node_id = self.local.node_id();
-        let was_removed =
-            || removed_from(self.observed.membership.borrow().membership()).contains_key(&node_id);
+        let was_removed = || self.is_removed(self.local.store_id());
         let heard = self.local.reports.exclusion();
         heard.or_else(|| was_removed().then_some(Exclusion::Removed { node_id }))
+    }
+
+    /// Whether this node's log shows that a store was removed.
+    fn is_removed(&self, store_id: StoreId) -> bool {
+        let removed = removed_from(self.observed.membership.borrow().membership());
+        removed_as(&removed, store_id).is_some()
     }
 
     /// Returns a client for a member, or `None` if the membership does not contain it.

@@ -4,45 +4,43 @@
 //! then add the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kms_domain::State;
 use kms_storage::{DataFolder, LogMark, SnapshotOptions, SnapshotStore, StateHash, StorageError};
 
-use crate::NodeId;
+use crate::node::newest_disks;
 use crate::state_machine::{decode_membership, encode_meta, encoded_row};
 use crate::type_config::{Member, Membership, Removed, StoredMembership, log_id, removed_from};
+use crate::{MemberStatus, NodeId};
 
-/// Returns the id and store of every current and removed member.
-fn used_ids(members: &[u8]) -> Result<BTreeMap<NodeId, crate::StoreId>, StorageError> {
+/// Returns the disk of every current and removed member.
+fn all_disks(members: &[u8]) -> Result<Removed, StorageError> {
     let members = decode_membership(members).map_err(|error| StorageError::Corrupt(error.to_string()))?;
-    let mut used = removed_from(members.membership()).as_ref().clone();
-    used.extend(
-        members
-            .membership()
-            .nodes()
-            .map(|(id, member)| (*id, member.store_id)),
-    );
-    Ok(used)
+    let mut all = removed_from(members.membership());
+    let current = members.membership().nodes();
+    Arc::make_mut(&mut all).extend(current.map(|(id, member)| member.as_removed(*id)));
+    Ok(all)
 }
 
-/// Returns the id after the highest one that the region has ever used. `members` is the encoded membership
-/// from [`crate::Node::state_to_back_up`].
+/// Returns the newest disk of each node id that the region has ever used. `members` is the encoded membership from
+/// [`crate::Node::state_to_back_up`].
 ///
 /// # Errors
 /// [`StorageError::Corrupt`] if `members` cannot be decoded.
-pub fn first_free_node_id(members: &[u8]) -> Result<NodeId, StorageError> {
-    let used = used_ids(members)?;
-    Ok(used.keys().next_back().map_or(1, |last| last + 1))
+pub fn used_disks(members: &[u8]) -> Result<Vec<MemberStatus>, StorageError> {
+    Ok(newest_disks(&all_disks(members)?))
 }
 
-/// Returns the ids of the members. `members` is as for [`first_free_node_id`].
+/// Returns the id and the generation of each member. `members` is as for [`used_disks`].
 ///
 /// # Errors
 /// [`StorageError::Corrupt`] when it cannot be decoded.
-pub fn member_ids(members: &[u8]) -> Result<Vec<NodeId>, StorageError> {
+pub fn member_ids(members: &[u8]) -> Result<Vec<(NodeId, u32)>, StorageError> {
     let members = decode_membership(members).map_err(|error| StorageError::Corrupt(error.to_string()))?;
-    Ok(members.membership().nodes().map(|(id, _)| *id).collect())
+    let nodes = members.membership().nodes();
+    Ok(nodes.map(|(id, member)| (*id, member.generation)).collect())
 }
 
 /// Computes the hash of a state. It equals [`crate::View::hash`] for the same state.
@@ -57,7 +55,7 @@ pub fn state_hash(state: &State) -> StateHash {
 
 /// Writes `state` to an empty data folder, as a snapshot at log entry `index`. Blocks on disk I/O.
 ///
-/// The folder's node becomes the only member, at `address`. All nodes in `members` are recorded as removed,
+/// The folder's node becomes the only member, at `address`. All disks in `members` are recorded as removed,
 /// so none of them can rejoin.
 ///
 /// # Errors
@@ -71,7 +69,8 @@ pub fn write_restored_state(
 ) -> Result<(), StorageError> {
     let node_id = disk.identity().node_id;
     let member = Member {
-        removed: Removed::new(used_ids(members)?),
+        generation: disk.generation(),
+        removed: all_disks(members)?,
         ..Member::new(disk.store_id(), address)
     };
     let nodes = BTreeMap::from([(node_id, member)]);

@@ -113,7 +113,7 @@ impl RaftSettings {
             enable_pre_vote: Some(true),
             // Reconnect quickly enough that a restarted follower is back within one election timeout.
             backoff: Some("50ms 100ms 200ms ..500ms".to_owned()),
-            // A disk that lost entries counts as a different disk, with a new store id and a new node id.
+            // A disk that lost entries counts as a different disk, with a new store id.
             allow_log_reversion: Some(false),
             // A restarted leader waits like any follower, instead of raising the term of a region that has moved on.
             enable_leader_restore: Some(false),

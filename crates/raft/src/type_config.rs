@@ -10,20 +10,30 @@ use openraft::vote::RaftLeaderId;
 
 use crate::StoreId;
 
-/// Identifies a node within its region. An id is never reused with a different disk.
+/// Identifies a node within its region. An id is reused only with a disk of a higher generation.
 pub type NodeId = u64;
 
-/// Every node that was ever removed from the region, with its store. Neither the id nor the store may rejoin.
+/// Every disk that was ever removed from the region, by node id and generation. None of them may rejoin.
 ///
-/// The map is never pruned. An entry takes about 20 bytes, and replacing one node a week adds about 1,000
+/// The map is never pruned. An entry takes about 50 bytes, and replacing one node a week adds about 1,000
 /// entries in 20 years.
-pub(crate) type Removed = Arc<BTreeMap<NodeId, StoreId>>;
+pub(crate) type Removed = Arc<BTreeMap<(NodeId, u32), RemovedDisk>>;
+
+/// What the membership remembers of a removed disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RemovedDisk {
+    pub(crate) store_id: StoreId,
+    /// The address that its node had. It is empty if an earlier release removed the node.
+    pub(crate) address: String,
+}
 
 /// A node's entry in the membership.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     /// The random identity of the node's disk.
     pub(crate) store_id: StoreId,
+    /// The generation of that disk.
+    pub(crate) generation: u32,
     /// `host:port` of the node's raft listener.
     pub(crate) address: String,
     /// The removed nodes. This belongs to the membership as a whole, but openraft has no field for it, so
@@ -35,6 +45,7 @@ impl Member {
     pub(crate) fn new(store_id: StoreId, address: &str) -> Self {
         Self {
             store_id,
+            generation: 0,
             address: address.to_owned(),
             removed: Removed::default(),
         }
@@ -43,6 +54,15 @@ impl Member {
     /// A node whose store is not known yet.
     pub(crate) fn unidentified(address: &str) -> Self {
         Self::new(StoreId([0; 16]), address)
+    }
+
+    /// Returns the entry that records this member's removal.
+    pub(crate) fn as_removed(&self, node_id: NodeId) -> ((NodeId, u32), RemovedDisk) {
+        let disk = RemovedDisk {
+            store_id: self.store_id,
+            address: self.address.clone(),
+        };
+        ((node_id, self.generation), disk)
     }
 
     /// Whether both have the same store and address.
@@ -67,9 +87,21 @@ pub(crate) fn removed_from(membership: &Membership) -> Removed {
     };
     let mut all = Arc::clone(first);
     for list in lists.filter(|list| **list != *first) {
-        Arc::make_mut(&mut all).extend(list.iter());
+        Arc::make_mut(&mut all).extend(list.as_ref().clone());
     }
     all
+}
+
+/// Returns the removed disk of `node_id` that rules out a disk of this generation.
+pub(crate) fn removed_since(removed: &Removed, node_id: NodeId, generation: u32) -> Option<&RemovedDisk> {
+    let mut later = removed.range((node_id, generation)..=(node_id, u32::MAX));
+    later.next_back().map(|(_, disk)| disk)
+}
+
+/// Returns the id under which a store was removed, if it was.
+pub(crate) fn removed_as(removed: &Removed, store_id: StoreId) -> Option<NodeId> {
+    let found = removed.iter().find(|(_, disk)| disk.store_id == store_id);
+    found.map(|((node_id, _), _)| *node_id)
 }
 
 impl Default for Member {

@@ -131,13 +131,15 @@ pub(crate) fn membership_to_pb(membership: &Membership) -> pb::Membership {
             node_id: *node_id,
             store_id: member.store_id.0.to_vec().into(),
             address: member.address.clone(),
+            generation: member.generation,
         })
         .collect();
     let removed = removed_from(membership);
-    let removed = removed.iter().map(|(node_id, store_id)| pb::Member {
+    let removed = removed.iter().map(|((node_id, generation), disk)| pb::Member {
         node_id: *node_id,
-        store_id: store_id.0.to_vec().into(),
-        address: String::new(),
+        store_id: disk.store_id.0.to_vec().into(),
+        address: disk.address.clone(),
+        generation: *generation,
     });
     pb::Membership {
         voters,
@@ -146,15 +148,22 @@ pub(crate) fn membership_to_pb(membership: &Membership) -> pb::Membership {
     }
 }
 
+fn member_from_pb(member: &pb::Member) -> Result<Member, Malformed> {
+    Ok(Member {
+        generation: member.generation,
+        ..Member::new(store_id_from_pb(&member.store_id)?, &member.address)
+    })
+}
+
 pub(crate) fn membership_from_pb(membership: &pb::Membership) -> Result<Membership, Malformed> {
     let removed = membership.removed.iter();
-    let removed = removed.map(|member| Ok((member.node_id, store_id_from_pb(&member.store_id)?)));
+    let removed = removed.map(|member| Ok(member_from_pb(member)?.as_removed(member.node_id)));
     let removed = Removed::new(removed.collect::<Result<_, Malformed>>()?);
     let mut members = BTreeMap::new();
     for member in &membership.members {
         let known = Member {
             removed: Removed::clone(&removed),
-            ..Member::new(store_id_from_pb(&member.store_id)?, &member.address)
+            ..member_from_pb(member)?
         };
         members.insert(member.node_id, known);
     }
@@ -237,7 +246,9 @@ mod tests {
     use super::*;
 
     fn membership() -> Membership {
-        let removed = Removed::new(BTreeMap::from([(7, StoreId([7; 16])), (300, StoreId([30; 16]))]));
+        let removed =
+            [(7, 7), (300, 30)].map(|(id, byte)| Member::new(StoreId([byte; 16]), "").as_removed(id));
+        let removed = Removed::new(BTreeMap::from(removed));
         let member = |byte: u8| Member {
             removed: Removed::clone(&removed),
             ..Member::new(StoreId([byte; 16]), &format!("127.0.0.1:{byte}"))
@@ -315,14 +326,14 @@ mod tests {
         with_removed.removed.push(pb::Member {
             node_id: 3,
             store_id: vec![3; 16].into(),
-            address: String::new(),
+            ..Default::default()
         });
         let written = with_removed.encode_to_vec();
         // The new field comes after all the old ones, and the first release skips it as unknown.
         assert_eq!(written[..bytes.len()], bytes);
         assert_eq!(written[bytes.len()], 0x1a);
         let read = membership_from_pb(&with_removed).unwrap();
-        assert_eq!(removed_from(&read).get(&3), Some(&StoreId([3; 16])));
+        assert_eq!(removed_from(&read)[&(3, 0)].store_id, StoreId([3; 16]));
         assert_eq!(membership_to_pb(&read), with_removed);
     }
 

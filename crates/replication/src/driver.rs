@@ -27,7 +27,7 @@ mod peer_levels;
 mod peer_task;
 mod protection;
 pub(crate) mod questions;
-mod revocation_lists;
+pub(crate) mod revocation_lists;
 mod schedule;
 mod sending;
 mod unknown_material;

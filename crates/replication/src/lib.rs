@@ -38,6 +38,7 @@ mod tests;
 
 pub use calling_region::CallingRegion;
 pub use dial::{DialError, DialRegion};
+pub use driver::revocation_lists::revocation_lists_of_peers;
 pub use driver::{
     Clock, CouncilError, Failure, Handle, HeartbeatResponse, Options, PeerHeartbeat, PeerStatus, start,
 };

@@ -21,7 +21,7 @@ mod systemd;
 
 pub use check::check;
 pub use error::NodeError;
-pub use run::run;
+pub use run::{Ending, run};
 pub use signals::defer_hangup;
 
 use kms_iam::web_identity::Fetcher;
@@ -81,6 +81,8 @@ pub(crate) struct Running {
     pub tls: ListenerTls,
     /// Fetches the signing keys of web identity providers.
     pub(crate) issuers: Arc<Fetcher>,
+    /// Gives the node new data.
+    pub(crate) rebuilder: Arc<kms_admin::Rebuilder>,
     /// When the node started.
     pub started_at: Instant,
 }

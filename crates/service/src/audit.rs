@@ -43,7 +43,7 @@ pub use payload::{AuditPayload, Unaudited, non_empty_json};
 pub use peers::TrailService;
 pub use recording::HeldRecords;
 pub(crate) use recording::Recording;
-pub use restore::begin_after_restore;
+pub use restore::TrailStart;
 pub use search::Position;
 pub use unsealing::SealedCalls;
 
@@ -52,9 +52,9 @@ use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
 use kms_platform::config::{Config, Mode};
 use kms_platform::tls::NodeDialler;
-use kms_raft::Node;
+use kms_raft::{MemberStatus, Node};
 use kms_storage::{DataFolder, DiskMonitor, DiskSpace, ReservedSpace, Writable};
-use kms_trail::{Entry, FormerTrails, Trail, TrailStatus, WriteError};
+use kms_trail::{Entry, FormerTrails, Query, Term, Trail, TrailStatus, WriteError, writer_id};
 use peers::Peers;
 use rationing::{RATIONED, Rations};
 use serde_json::value::RawValue;
@@ -170,9 +170,35 @@ impl Audit {
         }
     }
 
+    /// The id under which this node writes its trail. The other methods take such ids for nodes.
+    pub fn writer(&self) -> u64 {
+        writer_id(self.node.node_id(), self.disk.generation())
+    }
+
+    /// The region's members, each with the id under which it writes.
+    fn members(&self) -> impl Iterator<Item = (u64, MemberStatus)> {
+        let members = self.node.status().members.into_iter();
+        members.map(|member| (writer_id(member.node_id, member.generation), member))
+    }
+
     fn is_member(&self, node: u64) -> bool {
-        let members = self.node.status().members;
-        members.iter().any(|member| member.node_id == node)
+        self.members().any(|(writer, _)| writer == node)
+    }
+
+    /// Whether a region has ever signed this node's trail. Blocks on the disk.
+    ///
+    /// # Errors
+    /// When the trail cannot be read.
+    pub fn is_signed(&self) -> std::io::Result<bool> {
+        let checkpoints = self.trail.search(&Query {
+            terms: vec![Term::Name("Checkpoint")],
+            from_ms: 0,
+            to_ms: u64::MAX,
+            before: u64::MAX,
+            limit: 1,
+            bytes_max: usize::MAX,
+        })?;
+        Ok(!checkpoints.is_empty())
     }
 
     /// Returns the reason why the trail cannot be written, if any. The node refuses calls in that case.

@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! audit/       the audit trail, unless it is configured elsewhere (see kms-trail)
+//! before-N/    what the folder held before generation N replaced it
+//! generation   tells the folder from the earlier ones of its node id, unless it is 0
 //! lock         locked while a process uses the folder
 //! seal/        the sealed copies of the root key (see kms-seal)
 //! reserve      disk space reserved for the log
@@ -22,6 +24,7 @@ mod format;
 mod owner;
 mod peers;
 mod regions;
+mod replacement;
 mod root_keys;
 mod superseded;
 mod trail;
@@ -38,6 +41,7 @@ pub use boot::Boot;
 pub(crate) use format::sync_folder;
 pub use owner::{FolderOwner, StoreId};
 pub use peers::{PeerPresence, PeerRefused};
+pub use replacement::{Replacement, is_formatted, read_generation, write_generation};
 
 use crate::disk_space::{DiskSpace, LOG_DISK_FULL_MESSAGE, Reserve, ReserveRefiller};
 use crate::encryption::{RootKey, StorageCipher};
@@ -62,6 +66,7 @@ pub struct DataFolder {
     path: PathBuf,
     identity: FolderOwner,
     store_id: StoreId,
+    generation: u32,
     cipher: Arc<StorageCipher>,
     boot: BootCounter,
     peers: PeerTable,
@@ -129,6 +134,7 @@ impl DataFolder {
     pub fn begin_restore(
         path: &Path,
         identity: &FolderOwner,
+        generation: u32,
         root_key: &dyn RootKey,
         options: LogOptions,
     ) -> Result<Self, StorageError> {
@@ -137,6 +143,7 @@ impl DataFolder {
         prepare_for_restore(path, mark.exists())?;
         File::create(&mark).map_err(StorageError::io(format!("cannot create {}", mark.display())))?;
         sync_folder(path)?;
+        write_generation(path, generation)?;
         format::format(path, identity, root_key)?;
         Self::open_locked(path, identity, root_key, options, lock)
     }
@@ -211,6 +218,7 @@ impl DataFolder {
             path: path.to_owned(),
             identity: identity.clone(),
             store_id,
+            generation: read_generation(path)?,
             cipher,
             boot,
             peers,
@@ -230,6 +238,11 @@ impl DataFolder {
     /// RPC carry it.
     pub fn store_id(&self) -> StoreId {
         self.store_id
+    }
+
+    /// Returns the number that tells this folder from the earlier ones of its node id.
+    pub fn generation(&self) -> u32 {
+        self.generation
     }
 
     /// Returns the node that owns the folder.

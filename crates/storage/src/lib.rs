@@ -25,7 +25,10 @@ mod random;
 mod snapshot;
 mod state_hash;
 
-pub use disk::{Boot, DATA_FORMAT_VERSION, DataFolder, FolderOwner, PeerPresence, PeerRefused, StoreId};
+pub use disk::{
+    Boot, DATA_FORMAT_VERSION, DataFolder, FolderOwner, PeerPresence, PeerRefused, Replacement, StoreId,
+    is_formatted, read_generation, write_generation,
+};
 pub use disk_monitor::{DiskMonitor, WriteTimer};
 pub use disk_space::{DiskCalls, DiskSpace, PlainDisk, ReservedSpace, Writable, allocate_by_writing};
 pub use encryption::{ENCRYPTION_OVERHEAD_BYTES, RootKey, RootKeyError, StorageCipher};

@@ -4,6 +4,7 @@
 
 mod archiver;
 mod background;
+mod beyond;
 mod contents;
 mod coverage;
 mod create;
@@ -27,16 +28,19 @@ mod sharing;
 mod store;
 mod survivor;
 
-pub use contents::{Contents, ContentsError, SealSource, is_standalone, read_backup, seals_in};
+pub use beyond::Beyond;
+pub use contents::{
+    Contents, ContentsError, SealSource, is_standalone, read_backup, seals_in, verify_secrets,
+};
 pub use create::BackupCreator;
 pub use deleted_keys::{DeletedKey, EarlierSeal};
-pub use doubts::{Doubt, doubts_about_store, doubts_from_archive, doubts_without_store};
+pub use doubts::Doubt;
 pub use losses::{Comparison, Loss, compare_with_store};
 pub use manager::Backups;
 pub use ownership::Adoption;
 pub use replay::{Replayed, Until, replay};
 pub use requests::RequestedBackup;
-pub use restore::{Restored, restore};
+pub use restore::{Destination, Restored, restore};
 pub use sharing::SharingService;
 pub use store::{Backup, BackupStore, Catalog, History, Relation, StoreError, StoredBackup};
-pub use survivor::read_survivor;
+pub use survivor::{read_own_disk, read_survivor};

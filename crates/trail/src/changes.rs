@@ -15,11 +15,12 @@ pub(crate) const FOLDER: &str = "changes";
 
 /// The ids of chains of changes. Each has an id of its own in place of a node id, so that every verifier
 /// checks it as a separate trail. They are below 2^53, where all JSON parsers are exact.
-const IDS: Range<u64> = 9_000_000_000_000_000..9_001_000_000_000_000;
+const IDS: Range<u64> = 9_000_000_000_000_000..9_007_000_000_000_000;
 
 /// Notes that are kept like changes.
-const KEPT_NOTES: [&str; 5] = [
+const KEPT_NOTES: [&str; 6] = [
     "LinesLost",
+    "NodeRebuilt",
     "RegionRestored",
     "TrailCopied",
     "CopyExpired",

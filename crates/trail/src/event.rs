@@ -529,6 +529,17 @@ pub enum Note {
         #[serde(rename = "logIndex", default, skip_serializing_if = "Option::is_none")]
         log_index: Option<u64>,
     },
+    /// An operator gave this node new data, so its trail begins again.
+    NodeRebuilt {
+        /// The operator's name.
+        operator: String,
+        /// The name of the operator who approved that, if approvals are on.
+        #[serde(rename = "approvedBy", default, skip_serializing_if = "Option::is_none")]
+        approved_by: Option<String>,
+        /// What the operator agreed to give up.
+        #[serde(rename = "acceptedLoss", default, skip_serializing_if = "Option::is_none")]
+        accepted_loss: Option<String>,
+    },
     /// This node keeps a copy of a former node's trail, up to this line.
     TrailCopied(crate::Head),
     /// The copy of a former node's trail was deleted at the end of its retention.
@@ -558,6 +569,7 @@ impl Note {
             Self::WritingResumed { .. } => "WritingResumed",
             Self::Checkpoint(_) => "Checkpoint",
             Self::RegionRestored { .. } => "RegionRestored",
+            Self::NodeRebuilt { .. } => "NodeRebuilt",
             Self::TrailCopied(_) => "TrailCopied",
             Self::CopyExpired { .. } => "CopyExpired",
             Self::LossAcknowledged { .. } => "LossAcknowledged",

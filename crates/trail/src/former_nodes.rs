@@ -3,7 +3,8 @@
 
 use crate::changes::node_of;
 use crate::verify::TrailId;
-use crate::{CALL, Digest, Event, Note};
+use crate::{CALL, Digest, Event, Note, writer_id};
+use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The `eventSource` of operators' calls.
@@ -44,12 +45,15 @@ impl FormerNodes {
         if !is_removal || event.event_type != CALL || event.error_code.is_some() {
             return;
         }
-        let parameters = event.request_parameters.as_ref();
-        let parameters =
-            parameters.and_then(|json| serde_json::from_str::<serde_json::Value>(json.get()).ok());
-        let node = parameters.and_then(|parameters| parameters["nodeId"].as_u64());
-        self.removed
-            .extend(node.map(|node| (event.aws_region.to_string(), node)));
+        let number = |json: Option<&RawValue>, name: &str| {
+            serde_json::from_str::<serde_json::Value>(json?.get()).ok()?[name].as_u64()
+        };
+        let generation = number(event.response_elements.as_deref(), "generation");
+        let generation = generation.and_then(|number| u32::try_from(number).ok());
+        if let Some(node) = number(event.request_parameters.as_deref(), "nodeId") {
+            let writer = writer_id(node, generation.unwrap_or(0));
+            self.removed.insert((event.aws_region.to_string(), writer));
+        }
     }
 
     /// Applies a note that a trusted signature covers. An unsigned one could excuse any forgery.

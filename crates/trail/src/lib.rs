@@ -53,6 +53,7 @@ mod tests;
 mod trail;
 mod verify;
 mod writer;
+mod writers;
 
 pub use changes::{changes_of, node_of};
 pub use checkpoint::{Checkpoint, Head, Hex, signed_fields};
@@ -68,3 +69,4 @@ pub use opening::TrailError;
 pub use search::{Line, Query};
 pub use trail::{Entry, Options, Record, Trail, TrailStatus, WriteError};
 pub use verify::{Finding, NodeReport, Report, Verifier, trail_name};
+pub use writers::{GENERATION_MAX, node_id_of, writer_id};

@@ -9,6 +9,7 @@ use crate::changes::node_of;
 use crate::event::Note;
 use crate::former_nodes::FormerNodes;
 use crate::line::digest_of;
+use crate::writers::{generation_of, node_id_of};
 use crate::{Checkpoint, Digest, Event, Link, NOTE, link_of};
 use parts::Parts;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -28,10 +29,14 @@ pub(crate) type TrailId = (String, u64);
 
 /// Names a trail for people: `us-east-1/2`, or `us-east-1/2 (changes)` for that node's chain of changes.
 pub fn trail_name((region, trail): &TrailId) -> String {
-    match node_of(*trail) {
-        node if node == *trail => format!("{region}/{node}"),
-        node => format!("{region}/{node} (changes)"),
+    let mut name = format!("{region}/{}", node_id_of(*trail));
+    if let generation @ 1.. = generation_of(*trail) {
+        name = format!("{name} (generation {generation})");
     }
+    if node_of(*trail) != *trail {
+        name += " (changes)";
+    }
+    name
 }
 
 /// A problem at one line of a trail.

@@ -29,6 +29,7 @@ impl RaftCaller<'_> {
             boot_count: self.boot_count,
             boot_nonce: vec![9; 16].into(),
             target_node_id: to.id,
+            generation: 0,
         }
     }
 

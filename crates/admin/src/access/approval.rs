@@ -4,7 +4,8 @@
 //! is `REGION.TOKEN.SUBJECT`, so that the approver can read the subject. It grants nothing, and so it does not
 //! expire. An approval omits the subject, because the node derives it from the repeated request.
 
-use super::denied;
+use super::{denied, recovery};
+use crate::AdminParts;
 use crate::call::AdminCall;
 use crate::convert::time;
 use base64::Engine;
@@ -18,6 +19,7 @@ use kms_platform::errors::{OperationError, invalid};
 use kms_proto::admin::v1;
 use kms_proto::admin_access::APPROVAL_HEADER;
 use kms_service::marker::Markers;
+use std::sync::Arc;
 
 /// The labels that distinguish the two kinds of token. They are authenticated.
 const REQUEST: &str = "two-person request";
@@ -57,57 +59,96 @@ pub(crate) fn is_same_person(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other)
 }
 
-/// Issues and verifies the tokens for one subject in this region.
-pub(super) struct Tokens {
-    signer: Markers,
-    region: String,
+/// Issues and verifies the tokens of one region.
+pub(crate) struct Signer {
+    markers: Markers,
+    pub(super) region: String,
     incarnation: String,
     revocations: String,
-    subject: String,
 }
 
-impl Tokens {
-    pub(super) fn new(keyring: &Keyring, state: &State, subject: String) -> Result<Self, OperationError> {
-        if subject.len() > SUBJECT_BYTES_MAX {
-            return Err(invalid(format!(
-                "the request is too long to be approved: its description exceeds {SUBJECT_BYTES_MAX} bytes"
-            )));
-        }
+impl Signer {
+    pub(crate) fn new(keyring: &Keyring, state: &State) -> Result<Self, OperationError> {
         let Some(region) = state.region() else {
             return Err(OperationError::Unavailable(
                 "this node cannot verify approvals until it is a member of a bootstrapped region".to_owned(),
             ));
         };
         Ok(Self {
-            signer: signer(keyring, state)?,
+            markers: signer(keyring, state)?,
             region: region.name.to_string(),
             incarnation: region.incarnation.to_string(),
             revocations: revocations_in_force(state),
-            subject,
         })
     }
 
+    pub(super) fn tokens(&self, subject: String) -> Result<Tokens<'_>, OperationError> {
+        if subject.len() > SUBJECT_BYTES_MAX {
+            return Err(invalid(format!(
+                "the request is too long to be approved: its description exceeds {SUBJECT_BYTES_MAX} bytes"
+            )));
+        }
+        Ok(Tokens {
+            signer: self,
+            subject,
+        })
+    }
+}
+
+impl AdminParts {
+    /// Returns the signer of this node's region. An empty node uses that of the backup which it has read.
+    pub(super) fn signer(&self, state: &State) -> Result<Arc<Signer>, OperationError> {
+        match state.region() {
+            Some(_) => Signer::new(&self.keyring, state).map(Arc::new),
+            None => self.rebuilder.signer(),
+        }
+    }
+}
+
+/// Issues and verifies the tokens for one subject.
+pub(super) struct Tokens<'a> {
+    signer: &'a Signer,
+    subject: String,
+}
+
+impl Tokens<'_> {
     fn scope(&self, label: &str) -> String {
-        let revocations = if label == APPROVAL { &self.revocations } else { "" };
+        let Self { signer, subject } = self;
+        let revocations = if label == APPROVAL {
+            &signer.revocations
+        } else {
+            ""
+        };
+
+        // A recovery continues in the incarnation that its restore creates.
+        let is_recovery = subject.starts_with(recovery::PREFIX);
+        let incarnation = if is_recovery { "" } else { &signer.incarnation };
         format!(
-            "{label}{revocations}\n{}\n{}\n{}",
-            self.region, self.incarnation, self.subject
+            "{label}{revocations}\n{}\n{incarnation}\n{subject}",
+            signer.region
         )
     }
 
     fn sign(&self, label: &str, contents: &str) -> String {
-        self.signer.sign(&self.scope(label), AccountId::FIRST, contents)
+        self.signer
+            .markers
+            .sign(&self.scope(label), AccountId::FIRST, contents)
     }
 
     fn verify(&self, label: &str, token: &str) -> Option<String> {
         self.signer
+            .markers
             .verify(&self.scope(label), AccountId::FIRST, token)
             .ok()
     }
 
     pub(super) fn request_code(&self, requester: &str) -> String {
         let subject = URL_SAFE_NO_PAD.encode(&self.subject);
-        format!("{}.{}.{subject}", self.region, self.sign(REQUEST, requester))
+        format!(
+            "{}.{}.{subject}",
+            self.signer.region,
+            self.sign(REQUEST, requester)
+        )
     }
 
     /// Returns who approved the subject for `requester`. A command can send approvals for several of its calls,
@@ -179,17 +220,19 @@ impl<'a> Approval<'a> {
     }
 }
 
-impl AdminCall {
+impl Signer {
     /// Verifies a request code and returns its contents. Except in a dry run, it also returns an approval.
-    pub(crate) async fn approve(
+    pub(crate) fn approve(
         &self,
-        request: v1::ApproveRequest,
+        approver: &str,
+        request: &v1::ApproveRequest,
+        now: Timestamp,
     ) -> Result<v1::ApproveResponse, OperationError> {
         let parts: Vec<&str> = request.request_code.splitn(3, '.').collect();
         let [region, token, subject] = parts[..] else {
             return Err(invalid_code());
         };
-        let own = &self.config.region;
+        let own = &self.region;
         if region != own.as_str() {
             return Err(invalid(format!(
                 "the request code is for region {:.64}, but this node belongs to {own}",
@@ -199,9 +242,9 @@ impl AdminCall {
 
         let subject = URL_SAFE_NO_PAD.decode(subject).map_err(|_| invalid_code())?;
         let subject = String::from_utf8(subject).map_err(|_| invalid_code())?;
-        let tokens = Tokens::new(&self.keyring, &self.raft.view().state, subject)?;
+        let tokens = self.tokens(subject)?;
         let requester = tokens.verify(REQUEST, token).ok_or_else(invalid_code)?;
-        if is_same_person(&requester, self.operator()) {
+        if is_same_person(&requester, approver) {
             return Err(denied(format!(
                 "{requester} made this request, so another operator must approve it"
             )));
@@ -209,21 +252,31 @@ impl AdminCall {
 
         let mut response = v1::ApproveResponse {
             requester: requester.clone(),
-            region: own.to_string(),
+            region: own.clone(),
             subject: tokens.subject.clone(),
             approval_token: None,
             expires_at: None,
         };
         if !request.dry_run {
             let approval = Approval {
-                issued_at: self.clock.now(),
+                issued_at: now,
                 requester: &requester,
-                approver: self.operator(),
+                approver,
             };
             response.approval_token = Some(tokens.sign(APPROVAL, &approval.to_text()));
             response.expires_at = Some(time(Timestamp(approval.issued_at.0.saturating_add(APPROVAL_MS))));
         }
         Ok(response)
+    }
+}
+
+impl AdminCall {
+    pub(crate) async fn approve(
+        &self,
+        request: v1::ApproveRequest,
+    ) -> Result<v1::ApproveResponse, OperationError> {
+        let signer = self.signer(&self.raft.view().state)?;
+        signer.approve(self.operator(), &request, self.clock.now())
     }
 
     /// Succeeds if the request names one call. The rule of CheckApproval has already checked its approval.
@@ -237,11 +290,11 @@ impl AdminCall {
             request.protect_account.is_some(),
             request.dismiss_from_council.is_some(),
             request.unpair_region.is_some(),
+            request.recovery.is_some(),
+            request.rebuild_node.is_some(),
         ];
         if given.into_iter().filter(|is_set| *is_set).count() != 1 {
-            return Err(invalid(
-                "set exactly one of pair_region, link_key, protect_account, dismiss_from_council and unpair_region",
-            ));
+            return Err(invalid("set exactly one of the request's fields"));
         }
         Ok(v1::CheckApprovalResponse {})
     }

@@ -1,8 +1,8 @@
 //! The table of admin calls: the lowest role that may make each, and the subject that a second operator must
-//! approve. The service dispatches a call through its entry, so a call without one does not compile.
+//! approve, with the recoveries whose approval covers it. The service dispatches a call through its entry, so a call without one does not compile.
 
-use super::Rule;
 use super::subjects::{self, always, only_if};
+use super::{Rule, recovery};
 use kms_platform::identity::Role;
 
 /// The request type of each call, under the call's name.
@@ -20,11 +20,11 @@ mod requests {
 }
 
 macro_rules! rules {
-    ($($name:ident: $role:ident $(, $subject:expr)?;)+) => {
+    ($($name:ident: $role:ident $(, $subject:expr $(, $recoveries:expr)?)?;)+) => {
         $(
             #[allow(non_upper_case_globals)]
             pub(crate) const $name: Rule<requests::$name> =
-                Rule::<requests::$name>::new(stringify!($name), Role::$role)$(.with_subject($subject))?;
+                Rule::<requests::$name>::new(stringify!($name), Role::$role)$(.with_subject($subject)$(.in_recoveries($recoveries))?)?;
         )+
 
         pub(super) const ROLES: &[(&str, Role)] = &[$((stringify!($name), Role::$role)),+];
@@ -134,12 +134,13 @@ rules! {
     SettleLoss: Operator;
     SettleUndoneChanges: Operator;
     StoreBackup: Operator;
+    TestDecryption: Operator;
     TransferLeader: Operator;
     TriggerSnapshot: Operator;
 
     // These can need approval. docs/operations/operators.md lists them too.
     AbandonReplicas: Operator, subjects::abandon_replicas;
-    AcknowledgeAuditTrailLoss: Operator, subjects::acknowledge_audit_trail_loss;
+    AcknowledgeAuditTrailLoss: Operator, subjects::acknowledge_audit_trail_loss, recovery::of_trail_loss;
     AddKmipClient: Operator, subjects::add_kmip_client;
     AddKmipDevice: Operator, subjects::add_kmip_device;
     AddProxyCredential: Operator, subjects::add_proxy_credential;
@@ -159,10 +160,11 @@ rules! {
     LiftFence: Operator, subjects::lift_fence;
     LinkKey: Operator, subjects::link_key;
     OfferKey: Operator, subjects::offer_key;
-    PairRegion: Operator, subjects::pair_region;
+    PairRegion: Operator, subjects::pair_region, recovery::of_pairing;
+    RebuildNode: Operator, recovery::rebuild_node;
     RecoverKey: Operator, subjects::recover_key;
     RecoverKmipObject: Operator, subjects::recover_kmip_object;
-    RemakeReplicas: Operator, subjects::remake_replicas;
+    RemakeReplicas: Operator, subjects::remake_replicas, recovery::of_replicas;
     RemoveSeal: Operator, |call, _| {
         let risk = if call.compromised { ", even if no remaining seal opens a backup" } else { "" };
         only_if(!call.dry_run, format!("Remove the seal {:?}{risk}.", call.name))

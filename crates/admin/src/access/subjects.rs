@@ -4,7 +4,7 @@
 //! of its own, and name every significant parameter but no secret. Text from the request is quoted and escaped
 //! with `{:?}`, so that it cannot imitate the rest of the subject.
 
-use super::Subject;
+use super::{Subject, recovery};
 use crate::identities::parse_field;
 use crate::kmip::active_account;
 use crate::proxy_stores::key_id_in;
@@ -380,6 +380,10 @@ pub(super) fn check_approval(request: &v1::CheckApprovalRequest, state: &State) 
         dismiss_from_council(request, state)
     } else if let Some(request) = &request.unpair_region {
         unpair_region(request, state)
+    } else if let Some(region) = &request.recovery {
+        always(recovery::subject(region))
+    } else if let Some(request) = &request.rebuild_node {
+        recovery::rebuild_node(request, state)
     } else {
         Ok(None)
     }

@@ -111,6 +111,17 @@ pub(crate) fn select<'a>(
     request.ids.iter().map(find).collect()
 }
 
+/// Counts the items that hold the fence, and that an operator could apply now.
+pub(crate) fn count_undecided(state: &State) -> u64 {
+    let rows = state.outstanding_revocations(None);
+    let undecided = rows.filter(|row| {
+        row.decision != Some(Decision::Accepted)
+            && row.holds_fence(state)
+            && row.revocation.obstacle(state).is_none()
+    });
+    undecided.count() as u64
+}
+
 fn describe(state: &State, row: &LostRevocation) -> v1::LostRevocation {
     let revocation = &row.revocation;
     v1::LostRevocation {

@@ -129,6 +129,7 @@ impl AdminCall {
             keys_without_primary: None,
             keys_with_rolled_back_changes: None,
             lost_revocations: state.outstanding_revocations(None).take(1).count() as u64,
+            undecided_revocations: 0,
             disputed_resources: None,
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
@@ -202,6 +203,7 @@ impl AdminCall {
                 .map(|since| milliseconds(since.elapsed())),
             primary_keys: None,
             home_accounts: None,
+            awaits_failback: None,
         }
     }
 }
@@ -240,6 +242,7 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
     health.keys_without_primary = Some(state.orphan_count() as u64);
     health.keys_with_rolled_back_changes = Some(state.rolled_back_changes().count() as u64);
     health.lost_revocations = state.outstanding_revocations(None).count() as u64;
+    health.undecided_revocations = crate::recovery::lost_revocations::count_undecided(state);
     health.disputed_resources = Some(state.disputed_records(None).count() as u64);
     for problem in crate::kmip_problems(state, now).into_values().flatten() {
         *health.kmip_problems.entry(problem.to_owned()).or_default() += 1;

@@ -56,15 +56,12 @@ pub(super) const GROUPS: &[Group] = &[
         heading: "For operators",
         commands: &[
             "status",
+            "recover",
             "console",
             "approve",
             "setup",
             "certificates",
-            "region",
             "seal",
-            "council",
-            "replication",
-            "disaster",
             "backup",
             "audit",
             "accounts",
@@ -74,6 +71,10 @@ pub(super) const GROUPS: &[Group] = &[
             "xks",
             "kmip",
         ],
+    },
+    Group {
+        heading: "Building blocks of setup and recover",
+        commands: &["region", "council", "replication", "disaster"],
     },
     Group {
         heading: "Local configuration",

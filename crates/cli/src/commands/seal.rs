@@ -10,7 +10,7 @@ pub(super) mod rotate;
 pub(super) mod secrets;
 mod status;
 mod test;
-mod unseal;
+pub(super) mod unseal;
 
 use clap::Subcommand;
 

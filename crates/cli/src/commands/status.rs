@@ -2,7 +2,7 @@
 
 pub(super) mod collect;
 pub(super) mod endpoints;
-mod render;
+pub(super) mod render;
 
 pub(super) use collect::in_parallel;
 
@@ -73,7 +73,7 @@ impl Status {
 }
 
 /// Returns the time of the check and its result.
-async fn check(session: &Session) -> Result<(String, Report), Failure> {
+pub(super) async fn check(session: &Session) -> Result<(String, Report), Failure> {
     let tasks = LocalSet::new();
     let (observed, http_endpoints) = tokio::join!(
         Box::pin(collect::observe(session)),

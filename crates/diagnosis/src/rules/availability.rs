@@ -5,6 +5,7 @@ use kms_text::{count, plural};
 use super::recovery::is_in_split_brain;
 use super::seals::is_sealed;
 use crate::answers::stand_in;
+use crate::plan::{Obstacle, failover};
 use crate::text::{duration, list};
 use crate::topology::{Link, LinkState, Region, Topology};
 use crate::{Problem, ProblemKind, Reachability};
@@ -115,8 +116,8 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     } else {
         (
             "It has not returned.",
-            "If its disks are intact, start its nodes: it rejoins automatically. Otherwise restore it from a \
-             backup, or dismiss it from the council.",
+            "If its disks are intact, start its nodes: it rejoins automatically. Otherwise start them empty, or \
+             dismiss it from the council.",
         )
     };
 
@@ -144,9 +145,7 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     )
     .failing_if(is_cut_off)
     .effect(effect)
-    .advice(format!(
-        "{advice} After its return you can fail back with `kmsctl disaster give-back`."
-    ))
+    .advice(format!("{advice} Then run `kmsctl recover`."))
     .run("see the state of the failover", [command])
 }
 
@@ -233,14 +232,16 @@ fn not_bootstrapped(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<
     let problem = Problem::failing(ProblemKind::NotBootstrapped, region, summary)
         .effect(outage_effect(topology, region));
     match links.first() {
-        Some(link) => problem.runbook("docs/runbooks/lost-disks.md").advice(format!(
-            "Do not bootstrap it: {} is paired with it, so it had data. Check that its data folders are \
-             mounted. If the disks are gone, restore the region.",
-            link.from.name
-        )),
+        Some(link) => problem
+            .runbook("docs/runbooks/recover.md")
+            .advice(format!(
+                "Do not bootstrap it: {} is paired with it, so it had data. Check that its data folders are mounted.",
+                link.from.name
+            ))
+            .recover("rebuild it if the disks are gone", topology, region),
         None => problem.advice(
             "If the region is new, run `kmsctl setup apply` to finish its setup. If it had data, do not \
-             bootstrap it: check that its data folders are mounted, or restore it from a backup.",
+             bootstrap it: check that its data folders are mounted, or restore it with `kmsctl recover`.",
         ),
     }
 }
@@ -279,108 +280,70 @@ fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Lin
         );
     }
     let problem = problem.effect(outage_effect(topology, region));
-    suggest_failover(topology, region, links, problem)
+    suggest_failover(topology, region, problem)
 }
 
-/// Adds the failover command to `problem`, or the reason why a failover would be premature or impossible.
-fn suggest_failover(
-    topology: &Topology<'_>,
-    region: &Region<'_>,
-    links: &[Link<'_, '_>],
-    problem: Problem,
-) -> Problem {
-    let candidates = links.iter().filter(|link| {
-        link.from.is_serving() && !topology.is_failed_over(link.from) && !topology.is_witness(link.from)
-    });
-    // Among equals, `max_by_key` returns the last one.
-    let successor = candidates.rev().max_by_key(|link| {
-        let has_space = link.from.node_health().all(|(_, health)| !health.disk_full);
-        let is_preferred = topology.is_preferred(link.from);
-        (
-            link.peer.council_member,
-            has_space,
-            is_preferred,
-            link.peer.primary_keys,
-        )
-    });
-    let Some(Link {
-        from: successor,
-        peer,
-        ..
-    }) = successor
-    else {
-        return problem
-            .advice("No other region can take over now. Start the nodes, or repair another region first.");
+/// Refers to the planned failover, or gives the reason why one would be premature or impossible.
+fn suggest_failover(topology: &Topology<'_>, region: &Region<'_>, problem: Problem) -> Problem {
+    let failover = match failover(topology, region) {
+        Ok(failover) => failover,
+        Err(obstacle) => return explain_obstacle(topology, region, &obstacle, problem),
     };
-    let show_peers = [topology.command(successor, &["region", "peers"])];
-    if !peer.council_member {
-        let advice =
-            "It cannot fail over, because it is not a member of a council. Start its nodes, or restore it.";
-        return problem.advice(advice).run("see the heartbeats", show_peers);
-    }
 
-    // A failover must name every member that is down, and needs the votes of a majority.
-    let is_member = |other: &&Region<'_>| {
-        successor
-            .peer(&other.name)
-            .is_some_and(|peer| peer.council_member)
-    };
-    let members: Vec<&Region<'_>> = topology.others(successor).into_iter().filter(is_member).collect();
-    let active = members
-        .iter()
-        .copied()
-        .filter(|member| !topology.is_failed_over(member));
-    let (up, down): (Vec<_>, Vec<_>) = active.partition(|member| topology.is_up(member));
-    let is_uncertain = |member: &&Region<'_>| member.health.is_none() || !member.has_quorum();
-    let unchecked: Vec<&Region<'_>> = up.iter().copied().filter(is_uncertain).collect();
-    if !unchecked.is_empty() {
-        let advice = format!(
-            "{} could not be queried, and may still reach {}. Check that before you fail over.",
-            names(&unchecked),
-            region.name
-        );
-        return problem.advice(advice).run("see the heartbeats", show_peers);
-    }
-    let is_silent = |member: &&Region<'_>| {
-        let links = topology.links_to(member);
-        links.iter().all(|link| link.state == LinkState::Silent)
-    };
-    if !down.iter().all(is_silent) {
-        let advice = "A peer received a response from a missing region only seconds ago, so it may be \
-                      restarting. Check again shortly before you fail over.";
-        return problem.advice(advice).run("see the heartbeats", show_peers);
-    }
-
-    let mut arguments = vec!["disaster", "promote"];
-    arguments.extend(down.iter().flat_map(|member| ["--lost", &member.name]));
-    let has_majority = (up.len() + 1) * 2 > members.len() + 1;
-    if has_majority {
-        arguments.extend(["--to", &successor.name]);
-        let advice = match stand_in(topology, region) {
-            Some(partner) if !partner.serving => {
-                "A failover does not redirect callers. If they use load balancers, first check that those are running \
-                 the current haproxy.cfg. Fail over only if changes cannot wait: a failover cannot be cancelled."
-            }
-            Some(_) => {
-                "Bring the region back. Fail over only if such changes cannot wait: a failover cannot be cancelled."
-            }
-            None => "If the region will be back soon, you can wait: a failover cannot be cancelled.",
-        };
-        problem
-            .advice(advice)
-            .run("fail over", [topology.command(successor, &arguments)])
-    } else {
-        arguments.push("--break-glass");
-        let advice = format!(
+    let advice = match stand_in(topology, region) {
+        _ if !failover.has_majority => format!(
             "The remaining regions are not a majority, so a failover needs two operators (break-glass). It \
              declares all regions except {} lost, and causes a split brain if any of them is still running.",
-            successor.name
-        );
-        problem.advice(advice).run(
-            "request the approval for the second operator",
-            [topology.command(successor, &arguments)],
-        )
-    }
+            failover.successor.name
+        ),
+        Some(partner) if !partner.serving => {
+            "A failover does not redirect callers. If they use load balancers, first check that those are running \
+             the current haproxy.cfg. Fail over only if changes cannot wait: a failover cannot be cancelled."
+                .to_owned()
+        }
+        Some(_) => {
+            "Bring the region back. Fail over only if such changes cannot wait: a failover cannot be cancelled."
+                .to_owned()
+        }
+        None => "If the region will be back soon, you can wait: a failover cannot be cancelled.".to_owned(),
+    };
+    problem
+        .advice(advice)
+        .recover("fail over", topology, failover.successor)
+}
+
+fn explain_obstacle(
+    topology: &Topology<'_>,
+    region: &Region<'_>,
+    obstacle: &Obstacle<'_, '_>,
+    problem: Problem,
+) -> Problem {
+    let (successor, advice) = match obstacle {
+        Obstacle::NoSuccessor => {
+            return problem
+                .advice("No other region can take over now. Start the nodes, or repair another region first.");
+        }
+        Obstacle::NotInCouncil(successor) => (
+            successor,
+            "It cannot fail over, because it is not a member of a council. Start its nodes, or restore it.".to_owned(),
+        ),
+        Obstacle::Unchecked(successor, unchecked) => (
+            successor,
+            format!(
+                "{} could not be queried, and may still reach {}. Check that before you fail over.",
+                names(unchecked),
+                region.name
+            ),
+        ),
+        Obstacle::MayBeRestarting(successor) => (
+            successor,
+            "A peer received a response from a missing region only seconds ago, so it may be restarting. Check \
+             again shortly before you fail over."
+                .to_owned(),
+        ),
+    };
+    let show_peers = [topology.command(successor, &["region", "peers"])];
+    problem.advice(advice).run("see the heartbeats", show_peers)
 }
 
 /// The sentence that counts the keys and accounts whose primary is in an unreachable region. Each peer counts

@@ -53,7 +53,7 @@ pub(super) fn nodes_where(region: &Region<'_>, test: impl Fn(&NodeHealth) -> boo
 
 /// The members that responded neither to the observer nor to the leader. This finds nodes that no context
 /// lists.
-fn silent_members(region: &Region<'_>) -> Vec<u64> {
+pub(crate) fn silent_members(region: &Region<'_>) -> Vec<u64> {
     let leader = region
         .best_node()
         .filter(|node| node.leader_id == Some(node.node_id));

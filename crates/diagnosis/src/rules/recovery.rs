@@ -5,7 +5,7 @@ use kms_text::{count, plural};
 
 use super::availability::serving_stand_in;
 use crate::text::list;
-use crate::topology::{Link, Region, Topology};
+use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind};
 
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
@@ -162,10 +162,7 @@ fn lost_revocations(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
 fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let name = &region.name;
     let reason = region.best_node().and_then(|node| node.fenced_reason.as_deref());
-    let cause = region
-        .health
-        .as_ref()
-        .and_then(|health| health.fence_cause.as_deref());
+    let cause = region.fence_cause();
 
     let is_restored = !matches!(
         cause,
@@ -192,7 +189,8 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     };
     match cause {
         Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
-            .advice("Stop its nodes and put the newest disks back. If those are gone, restore the region."),
+            .advice("Stop its nodes and put the newest disks back.")
+            .recover("restore the region if those are gone", topology, region),
         Some("REPLACED") => problem("it was restored on other nodes while it was down")
             .advice("These are the old nodes, so stop them. Go on only if that restore was for practice.")
             .run(
@@ -221,16 +219,12 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
         Some("NO_PEERS") if topology.links_to(region).is_empty() => {
             problem("it was restored, and has no peer from which to catch up")
                 .advice("Revocations since the backup are undone, so repeat them first.")
-                .run(
-                    "lift the fence",
-                    [topology.command(region, &["region", "unfence"])],
-                )
+                .recover("lift the fence", topology, region)
         }
-        Some("NO_PEERS" | "NOT_READMITTED") => suggest_readmission(
-            topology,
-            region,
-            problem("it was restored, and its peers have not readmitted it"),
-        ),
+        Some("NO_PEERS" | "NOT_READMITTED") => problem(
+            "it was restored, and its peers have not readmitted it",
+        )
+        .recover("readmit it", topology, region),
         _ => problem(reason.unwrap_or_default())
             .advice(
                 "Once it is readmitted and has caught up with every peer, the fence is lifted automatically.",
@@ -240,84 +234,6 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
                 [topology.command(region, &["region", "unfence", "--dry-run"])],
             ),
     }
-}
-
-/// Adds the commands that pair a restored region with its peers and readmit it to the council.
-fn suggest_readmission(topology: &Topology<'_>, region: &Region<'_>, problem: Problem) -> Problem {
-    let incarnation = region.best_node().map(|node| &node.incarnation);
-    let mut links = topology.links_to(region);
-    links.retain(|link| link.from.has_quorum());
-
-    let mut commands: Vec<Option<String>> = links
-        .iter()
-        .filter(|link| Some(&link.peer.incarnation) != incarnation)
-        .map(|link| {
-            let with = region.operator_context()?;
-            topology.command(link.from, &["region", "pair", "--with", with, "--mutual"])
-        })
-        .collect();
-
-    let voters: Vec<_> = links
-        .iter()
-        .filter(|link| link.peer.council_member && !link.from.is_fenced() && !topology.is_witness(link.from))
-        .collect();
-    let Some(voter) = voters.iter().min_by_key(|link| !topology.is_preferred(link.from)) else {
-        let has_fenced_member = links
-            .iter()
-            .any(|link| link.peer.council_member && link.from.is_fenced());
-        if has_fenced_member {
-            let arguments = refound_arguments(topology, &links);
-            commands.push(topology.command(region, &arguments));
-            return problem
-                .runbook("docs/runbooks/all-regions-lost.md")
-                .advice("The other regions are fenced too, so two operators must re-form the council.")
-                .run("pair the regions and preview the new council", commands);
-        }
-        return problem
-            .advice(
-                "No council member that could readmit it is reachable. Bring the other regions back first.",
-            )
-            .run(
-                "see what it is waiting for",
-                [topology.command(region, &["region", "unfence", "--dry-run"])],
-            );
-    };
-
-    let mut arguments = vec!["disaster", "readmit", &region.name];
-    let mut advice =
-        "First repeat the revocations that were made since the backup: after these commands the \
-                      fence is lifted automatically."
-            .to_owned();
-    if !others_have_majority(topology, region, voter.from) {
-        arguments.push("--break-glass");
-        advice += " The other regions are not a majority, so a second operator must repeat the last command \
-                   with the approval that it prints.";
-    }
-    commands.push(topology.command(voter.from, &arguments));
-    problem.advice(advice).run("readmit the region", commands)
-}
-
-/// Returns the arguments that preview a re-formed council without the witness regions that are not fenced.
-fn refound_arguments<'t>(topology: &Topology<'_>, links: &[Link<'t, '_>]) -> Vec<&'t str> {
-    let mut arguments = vec!["council", "refound", "--dry-run"];
-    for witness in links
-        .iter()
-        .filter(|link| topology.is_witness(link.from) && !link.from.is_fenced())
-    {
-        arguments.extend(["--without", &witness.from.name]);
-    }
-    arguments
-}
-
-/// Whether the other members that are up and not fenced are a majority of the council that `voter` reports.
-/// That council includes `region`.
-fn others_have_majority(topology: &Topology<'_>, region: &Region<'_>, voter: &Region<'_>) -> bool {
-    let other_members = topology.others(region).into_iter().filter(|other| {
-        other.name == voter.name || voter.peer(&other.name).is_some_and(|peer| peer.council_member)
-    });
-    let (up, down): (Vec<_>, Vec<_>) =
-        other_members.partition(|other| topology.is_up(other) && !other.is_fenced());
-    up.len() * 2 > up.len() + down.len() + 1
 }
 
 fn positive_count(region: &Region<'_>, count: impl Fn(&NodeHealth) -> Option<u64>) -> Option<u64> {

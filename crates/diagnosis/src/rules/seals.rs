@@ -26,7 +26,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
 }
 
 /// Whether the node is waiting for its root key. It cannot know then whether it has data.
-pub(super) fn is_sealed(node: &RegionStatusResponse) -> bool {
+pub(crate) fn is_sealed(node: &RegionStatusResponse) -> bool {
     node.seals.as_ref().is_some_and(|seals| seals.sealed)
 }
 

@@ -72,7 +72,12 @@ pub struct Search<'a> {
 impl Search<'_> {
     /// Uses only `secret` if there is one, so that success proves that the secret suffices. Otherwise tries
     /// the automatic seals, and then prompts at the terminal. The error lists every way to obtain the key.
-    pub async fn run(mut self, secret: Option<&Secret>) -> Result<Unsealed, String> {
+    pub async fn run(self, secret: Option<&Secret>) -> Result<Unsealed, String> {
+        self.run_with(secret, true).await
+    }
+
+    /// Like [`Self::run`], but prompts only if `may_prompt` is set.
+    pub async fn run_with(mut self, secret: Option<&Secret>, may_prompt: bool) -> Result<Unsealed, String> {
         let opened = match secret {
             Some(secret) => self.open_with(secret).await,
             None => {
@@ -92,7 +97,7 @@ impl Search<'_> {
                     "no automatic seal opens it{}{failures}",
                     if failures.is_empty() { "" } else { ":" }
                 );
-                match self.prompt(&problem) {
+                match may_prompt.then(|| self.prompt(&problem)).flatten() {
                     Some(Ok(secret)) => self.open_with(&secret).await,
                     Some(Err(error)) => Err(error),
                     None => return Err(self.explain(&problem)),

@@ -98,7 +98,8 @@ impl ListenerTls {
         has_ended && self.revoked_count() == missed.revoked_before
     }
 
-    fn revoked_count(&self) -> usize {
+    /// Counts the revoked certificates of all listeners.
+    pub fn revoked_count(&self) -> usize {
         let revoked = self.all().flat_map(|tls| tls.revoked());
         revoked.map(|revoked| revoked.count).sum()
     }

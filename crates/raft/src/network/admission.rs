@@ -15,7 +15,7 @@ use super::dial::Peers;
 use super::local_node::{CallingNode, LocalNode};
 use super::peer::CallError;
 use super::unknown_callers::{CallerStatus, CallerVerifier};
-use crate::type_config::{NodeId, StoredMembership};
+use crate::type_config::{NodeId, StoredMembership, removed_as, removed_from};
 use crate::wire::{store_id_from_pb, stored_membership_from_pb};
 
 /// A request with a header that identifies the caller.
@@ -205,13 +205,17 @@ impl Admission {
     async fn expected_store(&self, header: &pb::CallHeader) -> Result<Option<StoreId>, Status> {
         let membership = Arc::clone(&self.membership.borrow());
         if membership.nodes().next().is_none() {
-            return Ok(None);
+            // The first caller may have been an old disk of the node that is now adding this one.
+            return (header.generation > 0).then(|| store_id_of(header)).transpose();
         }
-        if let Some(member) = membership.get_node(&header.node_id) {
+
+        // A later generation has joined since this node's log ends, like a node with a new id.
+        let known = membership.get_node(&header.node_id);
+        if let Some(member) = known.filter(|member| member.generation >= header.generation) {
             return Ok(Some(member.store_id));
         }
-        let store_id = store_id_of(header)?;
-        let caller_status = self.verifier.classify(&membership, header.node_id, store_id);
+        let caller = (header.node_id, header.generation);
+        let caller_status = self.verifier.classify(&membership, caller, store_id_of(header)?);
         self.admit_by_status(header, caller_status.await).map(Some)
     }
 
@@ -271,7 +275,12 @@ impl Admission {
         }
         let target =
             store_id_from_pb(store_id).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.local.record_disk_mismatch(Some(target));
+
+        // A member that lags may still call the disk that this node had before.
+        let membership = Arc::clone(&self.membership.borrow());
+        if removed_as(&removed_from(membership.membership()), target).is_none() {
+            self.local.record_disk_mismatch(Some(target));
+        }
         Err(denied(format!(
             "the call is for store {target}, but this node has store {}",
             self.local.store_id()

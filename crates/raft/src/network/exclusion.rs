@@ -18,9 +18,8 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 pub enum Exclusion {
     /// The node was permanently removed.
     #[error(
-        "node {node_id} was removed from the region, and neither its id nor its disk can be reused. To \
-         reuse the machine, give it a new node id, matching certificates and an empty data folder, then run \
-         `kmsctl region add-node`"
+        "node {node_id} was removed from the region, and its disk cannot be reused. To add the machine again, \
+         start it with an empty data folder, and run `kmsctl recover`"
     )]
     Removed {
         /// This node.
@@ -29,8 +28,7 @@ pub enum Exclusion {
     /// The node's disk was emptied or replaced.
     #[error(
         "the region expects node {node_id} to have {}, but its data folder is store {found}: the disk was \
-         emptied or replaced. Put the original disk back. If it is lost, remove node {node_id} from the \
-         region, then add the machine with a new node id, matching certificates and an empty data folder",
+         emptied or replaced. Put the original disk back. If it is lost, run `kmsctl recover`",
         disk(expected)
     )]
     OtherDisk {

@@ -109,6 +109,10 @@ impl LocalNode {
         self.disk.store_id()
     }
 
+    pub(crate) fn generation(&self) -> u32 {
+        self.disk.generation()
+    }
+
     /// Builds the header of a call to `target`, or of a response if `target` is 0.
     pub(crate) fn header(&self, target: NodeId) -> pb::CallHeader {
         let identity = self.disk.identity();
@@ -121,6 +125,7 @@ impl LocalNode {
             boot_count: boot.count,
             boot_nonce: Bytes::copy_from_slice(&boot.nonce),
             target_node_id: target,
+            generation: self.generation(),
         }
     }
 

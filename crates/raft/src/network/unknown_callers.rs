@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use super::dial::Peers;
 use super::local_node::LocalNode;
 use crate::node::{RaftHandle, is_quorum};
-use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
+use crate::type_config::{Member, NodeId, StoredMembership, removed_as, removed_from, removed_since};
 
 /// Timeout for querying a member about a caller.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -117,10 +117,11 @@ impl CallerVerifier {
     pub(super) async fn classify(
         self: &Arc<Self>,
         membership: &StoredMembership,
-        node_id: NodeId,
+        (node_id, generation): (NodeId, u32),
         store_id: StoreId,
     ) -> CallerStatus {
-        if let Some(member) = self.member_in_presented(membership, node_id) {
+        let presented = self.member_in_presented(membership, node_id);
+        if let Some(member) = presented.filter(|member| member.generation >= generation) {
             return CallerStatus::Member(member.store_id);
         }
         if let Some(known) = self.known().await
@@ -129,7 +130,8 @@ impl CallerVerifier {
             return CallerStatus::Member(store_id);
         }
         let removed = removed_from(membership.membership());
-        if removed.contains_key(&node_id) || removed.values().any(|gone| *gone == store_id) {
+        if removed_since(&removed, node_id, generation).is_some() || removed_as(&removed, store_id).is_some()
+        {
             return CallerStatus::Removed;
         }
         let confirmed = lock(&self.confirmed).get(&(node_id, store_id)).copied();

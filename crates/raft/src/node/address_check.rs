@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::Core;
 use crate::network::{CallError, Peer, PeerRejection};
 use crate::type_config::{Member, NodeId};
+use crate::wire::store_id_from_pb;
 
 /// Timeout for a node to respond at an address, including the connection and the TLS handshake.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -69,10 +70,15 @@ impl Core {
         };
         let other_root_key = self.other_root_key(node_id, &response);
         let refused = |error: PeerRejection| {
-            format!("{error}: a node id cannot be reused with a different disk; give the node a new id")
+            format!(
+                "{error}: a node id cannot be reused with a different disk; run `kmsctl recover`, or give the node a new id"
+            )
         };
         let store_id = if node_id == self.local.node_id() {
             self.local.store_id()
+        } else if header.generation > 0 {
+            // The store that is recorded for this id may be an earlier one. The membership decides which is current.
+            store_id_from_pb(&header.store_id).map_err(|error| error.to_string())?
         } else if other_root_key.is_none() {
             self.local.check_boot(&header, None).await.map_err(refused)?
         } else {
@@ -80,7 +86,10 @@ impl Core {
             Member::unidentified(address).store_id
         };
         Ok(Identified {
-            member: Member::new(store_id, address),
+            member: Member {
+                generation: header.generation,
+                ..Member::new(store_id, address)
+            },
             initialized: response.initialized,
             feature_level: response.feature_level,
             other_root_key,

@@ -84,7 +84,7 @@ impl Goal {
 fn members_after_removal(membership: &Membership, node_id: NodeId) -> Option<BTreeMap<NodeId, Member>> {
     let gone = membership.get_node(&node_id)?;
     let mut removed = removed_from(membership);
-    Arc::make_mut(&mut removed).insert(node_id, gone.store_id);
+    Arc::make_mut(&mut removed).extend([gone.as_removed(node_id)]);
     let members = membership.nodes().map(|(id, member)| {
         let updated = Member {
             removed: Removed::clone(&removed),
@@ -283,7 +283,7 @@ mod tests {
                 panic!("{steps:?}");
             };
             for member in members.values() {
-                assert_eq!(member.removed.keys().copied().collect::<Vec<_>>(), [gone]);
+                assert_eq!(member.removed.keys().copied().collect::<Vec<_>>(), [(gone, 0)]);
             }
         }
     }

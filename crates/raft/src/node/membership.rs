@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kms_domain::feature_level::GENERATIONS_LEVEL;
 use kms_storage::StoreId;
 use tokio::time::Instant;
 
@@ -12,7 +13,7 @@ use super::joining::WaitLimits;
 use super::leadership::listed;
 use super::levels;
 use crate::error::MembershipError;
-use crate::type_config::{Member, NodeId, StoredMembership, removed_from};
+use crate::type_config::{Member, NodeId, StoredMembership, removed_as, removed_from, removed_since};
 
 /// Polling interval for conditions that openraft has no notification for.
 const POLL: Duration = Duration::from_millis(20);
@@ -23,7 +24,7 @@ const QUORUM_WAIT_LEASES: u32 = 3;
 /// A node as an operator specifies it for a bootstrap, an addition or an address change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewNode {
-    /// The node's id. It must never have been used with a different disk.
+    /// The node's id. Any earlier disk of that id must have a lower generation.
     pub node_id: NodeId,
     /// `host:port` of its raft listener.
     pub address: String,
@@ -104,15 +105,21 @@ impl Node {
 
         let known = membership.get_node(&node_id);
         let removed = removed_from(membership.membership());
-        if let (None, Some(store_id)) = (known, removed.get(&node_id)) {
+        let found = core.identify(node_id, &new.address, deadline).await;
+        let generation = found.as_ref().map_or(0, |found| found.member.generation);
+        if let (None, Some(disk)) = (known, removed_since(&removed, node_id, generation)) {
             return Err(MembershipError::Refused(format!(
-                "node {node_id}, with store {store_id}, was removed from the region, and neither its id nor \
-                 its disk can be reused: give the machine a new node id, matching certificates and an empty \
-                 data folder"
+                "node {node_id}, with store {}, was removed from the region: start the machine with an empty \
+                 data folder, and run `kmsctl recover`",
+                disk.store_id
             )));
         }
+        if generation > 0 && !self.reuses_node_ids() {
+            return Err(MembershipError::Refused(
+                "a node id can be reused only once the region's upgrade is complete".to_owned(),
+            ));
+        }
 
-        let found = core.identify(node_id, &new.address, deadline).await;
         let found = found.map_err(MembershipError::Refused)?;
         if let Some(problem) = found.other_root_key {
             return Err(MembershipError::Refused(problem));
@@ -126,7 +133,7 @@ impl Node {
         if let Some(known) = known {
             return self.known_member(node_id, known, &member);
         }
-        if let Some((gone, _)) = removed.iter().find(|(_, store_id)| **store_id == member.store_id) {
+        if let Some(gone) = removed_as(&removed, member.store_id) {
             return Err(MembershipError::Refused(format!(
                 "store {} was removed from the region with node {gone}: give node {node_id} an empty data \
                  folder",
@@ -137,6 +144,14 @@ impl Node {
         self.verify_address_from_members(node_id, &member, membership)
             .await?;
         Ok(Member { removed, ..member })
+    }
+
+    /// Whether every member can tell the generations of a node id apart.
+    pub fn reuses_node_ids(&self) -> bool {
+        let view = self.view();
+        view.state
+            .region()
+            .is_some_and(|region| region.feature_level >= GENERATIONS_LEVEL)
     }
 
     /// Checks that a member that is added again has the same store and address.
@@ -164,7 +179,7 @@ impl Node {
         Ok(known.clone())
     }
 
-    /// Permanently removes a node: neither its id nor its disk can rejoin. Must be called on the leader. A
+    /// Removes a node. Its disk can never rejoin. Must be called on the leader. A
     /// leader that removes itself steps down.
     ///
     /// # Errors
@@ -270,7 +285,7 @@ impl Node {
 
 fn member_of(membership: &StoredMembership, node_id: NodeId) -> Result<&Member, MembershipError> {
     membership.get_node(&node_id).ok_or_else(|| {
-        let was_removed = removed_from(membership.membership()).contains_key(&node_id);
+        let was_removed = removed_since(&removed_from(membership.membership()), node_id, 0).is_some();
         let suffix = if was_removed { " any more" } else { "" };
         MembershipError::Refused(format!("node {node_id} is not a member{suffix}"))
     })

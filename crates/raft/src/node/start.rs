@@ -104,9 +104,11 @@ impl Node {
             advertise,
         } = options;
         let identity = disk.identity().clone();
-        let config = settings
+        let mut config = settings
             .to_config(&identity.region)
             .map_err(StartError::Settings)?;
+        let has_predecessor = disk.generation() > 0;
+        Arc::make_mut(&mut config).enable_elect = !has_predecessor;
 
         let opening = Arc::clone(&disk);
         let (snapshots, (recovered, image)) = blocking(move || {
@@ -192,6 +194,10 @@ impl Node {
             stalls: std::sync::Mutex::default(),
             disks,
         });
+        if has_predecessor {
+            let electing = allow_elections_once_member(Arc::clone(&core));
+            tokio::spawn(cancel.clone().run_until_cancelled_owned(electing));
+        }
         read::start_read_loop(&core, cancel.clone());
         boot_count::start(&core, Arc::clone(&disk), cancel.clone());
         introduction::start(&core, cancel.clone());
@@ -231,6 +237,19 @@ impl Node {
             node,
             effects: effects_rx,
         })
+    }
+}
+
+/// While a node receives the log, it passes through memberships in which its id stood for an earlier disk. If that disk
+/// was the only voter, the node could elect itself.
+async fn allow_elections_once_member(core: Arc<Core>) {
+    let mut membership = core.observed.membership.clone();
+    let names_this_disk = membership.wait_for(|membership| {
+        let own = membership.get_node(&core.local.node_id());
+        own.is_some_and(|member| member.store_id == core.local.store_id())
+    });
+    if names_this_disk.await.is_ok() {
+        core.raft.runtime_config().elect(true);
     }
 }
 

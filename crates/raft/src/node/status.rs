@@ -1,12 +1,14 @@
 //! The status that operators see for a node and, on the leader, for its followers.
 
+use std::collections::BTreeMap;
+
 use kms_storage::{StateHash, StoreId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant, ServerState};
 
 use super::Node;
 use crate::state_machine::AppliedId;
-use crate::type_config::NodeId;
+use crate::type_config::{NodeId, Removed, removed_from};
 
 /// A node's role in its Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub struct MemberStatus {
     pub node_id: NodeId,
     /// The id of the member's data folder.
     pub store_id: StoreId,
+    /// The generation of that folder.
+    pub generation: u32,
     /// `host:port` of its raft listener.
     pub address: String,
     /// Whether the member is a voter rather than a learner.
@@ -93,6 +97,7 @@ impl Node {
         let members = membership.nodes().map(|(node_id, member)| MemberStatus {
             node_id: *node_id,
             store_id: member.store_id,
+            generation: member.generation,
             address: member.address.clone(),
             voter: voters.contains(node_id),
             matched_index: matched(node_id).map(|id| id.index),
@@ -122,6 +127,31 @@ impl Node {
             stopped,
         }
     }
+
+    /// Returns the newest removed disk of each node id, in node order.
+    pub fn former_members(&self) -> Vec<MemberStatus> {
+        newest_disks(&removed_from(
+            self.inner.core.observed.membership.borrow().membership(),
+        ))
+    }
+}
+
+/// Returns the disk with the highest generation for each node id.
+pub(crate) fn newest_disks(removed: &Removed) -> Vec<MemberStatus> {
+    let mut newest = BTreeMap::new();
+    for ((node_id, generation), disk) in removed.iter() {
+        let member = MemberStatus {
+            node_id: *node_id,
+            store_id: disk.store_id,
+            generation: *generation,
+            address: disk.address.clone(),
+            voter: false,
+            matched_index: None,
+            last_heard_ms: None,
+        };
+        newest.insert(*node_id, member);
+    }
+    newest.into_values().collect()
 }
 
 fn role_of(state: ServerState) -> Role {

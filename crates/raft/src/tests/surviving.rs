@@ -11,7 +11,7 @@ use super::region::{PlainRootKey, TestRegion, log_options, open_disk};
 use super::timing::long_timeouts;
 use crate::type_config::{Payload, ProposalBytes};
 use crate::wire::encode_payload;
-use crate::{RaftSettings, first_free_node_id, state_hash, surviving_state};
+use crate::{RaftSettings, state_hash, surviving_state, used_disks};
 
 /// Reads every file under a folder, by path.
 fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -86,7 +86,7 @@ async fn surviving_disk_yields_its_whole_log_and_is_not_modified() {
     assert_eq!(state_hash(&state).to_bytes(), replay.hash.to_bytes());
     assert!(before == files(&folder), "the disk was changed");
     assert_eq!((state.key_count(), index), (52, end.index + 1));
-    assert_eq!(first_free_node_id(&members).unwrap(), 4);
+    assert_eq!(used_disks(&members).unwrap().last().unwrap().node_id, 3);
     // The recovered state is the committed state plus that entry.
     let mut without = known.state.as_ref().clone();
     assert_eq!(state_hash(&without).to_bytes(), known.hash.to_bytes());

@@ -21,6 +21,7 @@ use kms_platform::config::{Config, Memory, Mode};
 use kms_platform::{logging, memory};
 use kms_server::node;
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::mpsc;
@@ -193,7 +194,21 @@ fn run(config: Config) -> anyhow::Result<()> {
         tracing::error!(%error, "the node is exiting");
     }
     logging::flush();
-    outcome.context("the node failed")
+    match outcome.context("the node failed")? {
+        node::Ending::Stopped => Ok(()),
+        node::Ending::Rebuilt => Err(restart()).context("the node has new data, but cannot restart itself"),
+    }
+}
+
+/// Runs the same command again in this process, so that whatever supervises it needs to do nothing. Returns only if
+/// that fails.
+fn restart() -> std::io::Error {
+    match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program)
+            .args(std::env::args_os().skip(1))
+            .exec(),
+        Err(error) => error,
+    }
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
@@ -203,7 +218,7 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-fn run_protected(config: Config) -> Result<(), node::NodeError> {
+fn run_protected(config: Config) -> Result<node::Ending, node::NodeError> {
     let runtime = runtime().map_err(|source| node::NodeError::Process {
         what: "starting threads",
         source,

@@ -315,6 +315,7 @@ fn admin(
         readiness: running.readiness.clone(),
         tls: running.tls.clone(),
         restart_check: RestartCheck::start(&running.config),
+        rebuilder: Arc::clone(&running.rebuilder),
         commit: crate::version::commit(),
         started_at: running.started_at,
     };

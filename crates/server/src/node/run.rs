@@ -2,12 +2,13 @@
 
 use super::last_uses::LastUseFlusher;
 use super::signals::{StopSignals, subscribe_to_hangup};
-use super::start::{StartedNode, load_tls, start};
+use super::start::{StartedNode, adopt_new_data, load_tls, start};
 use super::{
     NodeError, Readiness, Running, key_usages, listeners, open_files, probes, prometheus, readiness,
     region_time, sealed, shutdown, systemd,
 };
 use futures_util::future::LocalBoxFuture;
+use kms_admin::Rebuilder;
 use kms_platform::config::Config;
 use kms_platform::tls::reload_periodically;
 use kms_raft::{EmittedEffect, Node};
@@ -15,23 +16,34 @@ use kms_tasks::leader::{self, Duties, Leader};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Runs a node until SIGTERM, SIGINT or a fatal error. Call [`kms_platform::memory::protect`] first.
+/// Why a node has ended without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// It received SIGTERM or SIGINT.
+    Stopped,
+    /// An operator gave it new data, which only a new process can open.
+    Rebuilt,
+}
+
+/// Runs a node until SIGTERM, SIGINT, a rebuild or a fatal error. Call [`kms_platform::memory::protect`] first.
 ///
 /// # Errors
 /// Returns the reason why the node did not start or had to stop.
-pub fn run(config: Config) -> LocalBoxFuture<'static, Result<(), NodeError>> {
+pub fn run(config: Config) -> LocalBoxFuture<'static, Result<Ending, NodeError>> {
     // The code of an unboxed future would be generated in the crate that polls it.
     Box::pin(run_until_stopped(config))
 }
 
-async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
+async fn run_until_stopped(mut config: Config) -> Result<Ending, NodeError> {
     let recorder = prometheus::install()?;
     config.limits.connections_max = open_files::connections_allowed(&config);
     open_files::check_backlog(&config);
     let mut signals = StopSignals::subscribe()?;
     let hangup = subscribe_to_hangup()?;
 
+    let generation = adopt_new_data(&config).await?;
     let tls = load_tls(&config)?;
+    let rebuilder = Rebuilder::new(&config, &tls, generation);
     let certificates = tls.all().map(Arc::clone).collect();
     tokio::spawn(reload_periodically(
         certificates,
@@ -42,14 +54,17 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     let readiness = Readiness::default();
     let probed = probes::serve(&config)?;
     let unsealed = tokio::select! {
-        unsealed = Box::pin(sealed::unseal(&config, &tls, &recorder)) => unsealed?,
+        unsealed = Box::pin(sealed::unseal(&config, &tls, &recorder, &rebuilder)) => unsealed?,
         () = signals.received() => {
             systemd::report_stopping();
-            return Ok(());
+            return Ok(Ending::Stopped);
         }
     };
+    let Some(unsealed) = unsealed else {
+        return Ok(Ending::Rebuilt);
+    };
 
-    let StartedNode { running, effects } = start(config, tls, unsealed, readiness).await?;
+    let StartedNode { running, effects } = start(config, tls, unsealed, readiness, rebuilder).await?;
     probed.attach(&running);
     follow_readiness(&running);
     let last_uses = start_recording(&running);
@@ -68,11 +83,15 @@ async fn run_until_stopped(mut config: Config) -> Result<(), NodeError> {
     tokio::spawn(systemd::report_status(running.readiness.clone()));
 
     let outcome = tokio::select! {
-        () = signals.received() => Ok(()),
+        () = signals.received() => Ok(Ending::Stopped),
+        () = running.rebuilder.needs_restart() => Ok(Ending::Rebuilt),
         reason = running.raft.stopped() => Err(NodeError::Stopped(reason)),
     };
 
-    systemd::report_stopping();
+    // A rebuilt node keeps its process id, so systemd must not wait for it to exit.
+    if !matches!(outcome, Ok(Ending::Rebuilt)) {
+        systemd::report_stopping();
+    }
     duties.stop();
     shutdown::shut_down(&running, listeners, &last_uses).await;
     outcome

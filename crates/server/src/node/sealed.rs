@@ -8,6 +8,7 @@ mod service;
 
 use super::start::open_disk;
 use super::{ListenerTls, NodeError, Readiness, ReadinessStatus, systemd};
+use kms_admin::Rebuilder;
 use kms_crypto::wrap::RootKey;
 use kms_keyring::Keyring;
 use kms_keyring::seal::manager::SealManager;
@@ -15,7 +16,7 @@ use kms_keyring::seal::offline::keyring_of;
 use kms_platform::config::Config;
 use kms_seal::{Provider, Seal};
 use kms_service::audit::SealedCalls;
-use kms_storage::{DataFolder, StorageError};
+use kms_storage::{DataFolder, StorageError, is_formatted};
 use listeners::SealedListeners;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
@@ -42,21 +43,25 @@ struct Sealed<'a> {
     config: &'a Config,
     tls: &'a ListenerTls,
     recorder: &'a PrometheusHandle,
+    rebuilder: &'a Arc<Rebuilder>,
     seals: Arc<SealManager>,
     calls: Arc<SealedCalls>,
 }
 
-/// Waits for the root key, however long that takes, and opens the data folder.
+/// Waits for the root key, however long that takes, and opens the data folder. Returns `None` if the node is rebuilt
+/// instead.
 pub(super) async fn unseal(
     config: &Config,
     tls: &ListenerTls,
     recorder: &PrometheusHandle,
-) -> Result<Unsealed, NodeError> {
+    rebuilder: &Arc<Rebuilder>,
+) -> Result<Option<Unsealed>, NodeError> {
     metrics::gauge!("kms_approvals_required").set(f64::from(config.admin.approvals));
     let node = Sealed {
         config,
         tls,
         recorder,
+        rebuilder,
         seals: SealManager::start(config),
         calls: Arc::default(),
     };
@@ -65,9 +70,12 @@ pub(super) async fn unseal(
     let _ = tokio::time::timeout(FIRST_ATTEMPTS_TIMEOUT, node.finish_first_attempts()).await;
 
     loop {
-        let (seals, keys) = match node.keys_to_try() {
-            Some(opened) => opened,
+        let opened = match node.keys_to_try() {
             None => node.serve_until_keys_open().await?,
+            opened => opened,
+        };
+        let Some((seals, keys)) = opened else {
+            return Ok(None);
         };
         let keyring = Arc::new(keyring_of(keys)?);
         let disk = match open_disk(config, &keyring).await {
@@ -84,13 +92,13 @@ pub(super) async fn unseal(
             tracing::info!(root_key = %seal.root_key, seal = %seal.name, "root key loaded");
         }
         let recorded = seals.iter().filter(|seal| seal.provider() != Provider::File);
-        return Ok(Unsealed {
+        return Ok(Some(Unsealed {
             seals: node.seals,
             keyring,
             disk,
             calls: node.calls,
             opened: recorded.map(describe).collect(),
-        });
+        }));
     }
 }
 
@@ -104,8 +112,7 @@ fn describe(seal: &Seal) -> Value {
 
 impl Sealed<'_> {
     fn keys_to_try(&self) -> Option<(Vec<Seal>, Vec<RootKey>)> {
-        self.seals
-            .keys_to_try(self.config.data_dir.join("log.redb").exists())
+        self.seals.keys_to_try(is_formatted(&self.config.data_dir))
     }
 
     async fn finish_first_attempts(&self) {
@@ -113,11 +120,13 @@ impl Sealed<'_> {
         while self.seals.is_in_first_attempts() && changes.changed().await.is_ok() {}
     }
 
-    /// Serves as a sealed node until there are root keys to try, and frees the listeners' addresses again.
-    async fn serve_until_keys_open(&self) -> Result<(Vec<Seal>, Vec<RootKey>), NodeError> {
+    /// Serves as a sealed node until there are root keys to try or the node is rebuilt. Frees the listeners' addresses again.
+    async fn serve_until_keys_open(&self) -> Result<Option<(Vec<Seal>, Vec<RootKey>)>, NodeError> {
         let seals = Arc::clone(&self.seals);
         let calls = Arc::clone(&self.calls);
-        let service = |others| SealedService::new(self.config, self.tls.clone(), seals, calls, others);
+        let rebuilder = Arc::clone(self.rebuilder);
+        let service =
+            |others| SealedService::new(self.config, self.tls.clone(), seals, calls, rebuilder, others);
         let listeners = SealedListeners::open(self.config, self.tls, self.recorder, service)?;
         tracing::warn!("the node is sealed; see docs/runbooks/sealed-node.md");
 
@@ -128,11 +137,14 @@ impl Sealed<'_> {
         let mut changes = self.seals.changes();
         let opened = loop {
             if let Some(opened) = self.keys_to_try() {
-                break opened;
+                break Some(opened);
             }
             readiness.set(ReadinessStatus::NotServing(self.seals.sealed_reason()));
-            // This fails only if the manager was dropped.
-            let _ = changes.changed().await;
+            tokio::select! {
+                // This fails only if the manager was dropped.
+                _ = changes.changed() => {}
+                () = self.rebuilder.needs_restart() => break None,
+            }
         };
 
         readiness.set(Readiness::default().status());

@@ -3,6 +3,7 @@
 
 use super::sealed::Unsealed;
 use super::{ListenerTls, NodeError, Readiness, Running};
+use kms_admin::Rebuilder;
 use kms_crypto::wrap::RootKeyId;
 use kms_iam::web_identity::Fetcher;
 use kms_key_stores::{KeyStores, Parts};
@@ -15,8 +16,8 @@ use kms_platform::feature_level;
 use kms_platform::object_stores::StoreHealth;
 use kms_platform::tls::{Clients, NodeDialler, RegionDialler, ReloadingTls, TlsFiles};
 use kms_raft::{EmittedEffect, Node, NodeOptions, RaftSettings, Started};
-use kms_service::audit::{Audit, TrailFiles};
-use kms_storage::{DataFolder, ImageOptions, SnapshotOptions};
+use kms_service::audit::{Audit, TrailFiles, TrailStart};
+use kms_storage::{DataFolder, ImageOptions, Replacement, SnapshotOptions, read_generation};
 use kms_tasks::backup::{BackupCreator, Backups};
 use std::path::Path;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ pub(super) async fn start(
     tls: ListenerTls,
     unsealed: Unsealed,
     readiness: Readiness,
+    rebuilder: Arc<Rebuilder>,
 ) -> Result<StartedNode, NodeError> {
     #[cfg(feature = "faults")]
     inject_key_quota(&config.data_dir);
@@ -88,6 +90,7 @@ pub(super) async fn start(
         readiness,
         tls,
         issuers: Arc::new(issuers),
+        rebuilder,
         started_at: Instant::now(),
         config,
     };
@@ -105,6 +108,18 @@ fn inject_key_quota(data_dir: &Path) {
     if let Some(keys) = text.ok().and_then(|text| text.trim().parse().ok()) {
         kms_domain::fault_injection::limit_keys_per_account(keys);
     }
+}
+
+/// Puts the data in place that a rebuild has prepared, if any. Returns the generation of the data folder.
+pub(super) async fn adopt_new_data(config: &Config) -> Result<u32, NodeError> {
+    Replacement::complete(&config.data_dir)?;
+
+    let resumed = TrailStart::resume(config, Clock::new(&config.data_dir).own().0).await;
+    resumed.map_err(|source| NodeError::Process {
+        what: "beginning the audit trail",
+        source,
+    })?;
+    Ok(read_generation(&config.data_dir)?)
 }
 
 /// Loads the certificates of every listener.

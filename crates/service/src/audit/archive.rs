@@ -139,7 +139,7 @@ impl Audit {
             region: self.region.clone(),
             stream: Stream {
                 incarnation: view.state.region()?.incarnation.to_string(),
-                node: self.node.node_id(),
+                node: self.writer(),
             },
             key: self.keyring.signing_key(&view.state).ok()?,
         })

@@ -94,7 +94,7 @@ impl Audit {
         let Some(changes) = self.trail.changes() else {
             return;
         };
-        let Some(head) = self.head_of(changes, changes_of(self.node.node_id())) else {
+        let Some(head) = self.head_of(changes, changes_of(self.writer())) else {
             return;
         };
         let is_new = self.heads().changes.as_ref() != Some(&head);
@@ -110,7 +110,7 @@ impl Audit {
 
     /// Writes a checkpoint with the new heads of this and other trails, and stores this trail's position.
     async fn sign_main_trail(&self) {
-        let Some(own) = self.head_of(&self.trail, self.node.node_id()) else {
+        let Some(own) = self.head_of(&self.trail, self.writer()) else {
             return;
         };
         let sequence = own.sequence;

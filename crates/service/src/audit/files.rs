@@ -7,7 +7,7 @@ use kms_platform::file_system;
 use kms_raft::EventRecorder;
 use kms_storage::{DataFolder, DiskCalls, DiskMonitor, ReservedSpace, WriteTimer};
 use kms_trail::archive::StoredArchive;
-use kms_trail::{Digest, Disk, FormerTrails, Options, Trail};
+use kms_trail::{Digest, Disk, FormerTrails, Options, Trail, writer_id};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -80,7 +80,7 @@ impl TrailFiles {
         let options = Options {
             folder,
             region: config.region.to_string(),
-            node: config.node_id,
+            node: writer_id(config.node_id, disk.generation()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             segment_bytes: u32::try_from(SEGMENT_BYTES.min(bytes_max / SEGMENTS_MIN)).unwrap_or(u32::MAX),
             keep_ms: u64::from(config.audit.keep_days) * DAY_MS,

@@ -46,16 +46,15 @@ impl Peers {
 impl Audit {
     /// Returns a client for each other member, or the reason why none can be created.
     fn others(&self) -> Vec<(u64, Result<Client, String>)> {
-        let status = self.node.status();
         let mut channels = self.peers.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        let members = status.members.iter();
-        let others: Vec<_> = members
-            .filter(|member| member.node_id != status.node_id)
+        let others: Vec<_> = self
+            .members()
+            .filter(|(_, member)| member.node_id != self.node.node_id())
             .collect();
         channels.retain(|(node, address), _| {
             others
                 .iter()
-                .any(|member| member.node_id == *node && member.address == *address)
+                .any(|(_, member)| member.node_id == *node && member.address == *address)
         });
 
         let mut channel_to = |node: u64, address: &String| {
@@ -68,12 +67,12 @@ impl Audit {
             Ok(channel)
         };
 
-        let others = others.into_iter().map(|member| {
+        let others = others.into_iter().map(|(writer, member)| {
             let channel = channel_to(member.node_id, &member.address);
             let client = channel.map(|channel| {
                 TrailInternalClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
             });
-            (member.node_id, client)
+            (writer, client)
         });
         others.collect()
     }
@@ -99,7 +98,7 @@ impl Audit {
         requests: Vec<(u64, pb::SearchRequest)>,
     ) -> Vec<Result<pb::SearchResponse, String>> {
         let queries = requests.into_iter().map(|(node, request)| async move {
-            if node == self.node.node_id() {
+            if node == self.writer() {
                 tokio::task::block_in_place(|| self.search(&request)).map_err(|error| error.to_string())
             } else {
                 with_timeout(self.client_of(node), async |mut client| {
@@ -121,7 +120,7 @@ impl Audit {
         trail: Option<u64>,
         from: u64,
     ) -> Result<ReadAuditTrailResponse, String> {
-        if node == self.node.node_id() {
+        if node == self.writer() {
             tokio::task::block_in_place(|| self.read_here(trail, from)).map_err(|error| error.to_string())
         } else {
             read_from(self.client_of(node), trail, from).await
@@ -138,7 +137,7 @@ impl Audit {
     /// Reads about [`READ_BYTES`] bytes of a trail that this node keeps: by default its own, or else its separate
     /// trail of changes, or a former node's trail.
     fn read_here(&self, trail: Option<u64>, from: u64) -> io::Result<ReadAuditTrailResponse> {
-        let node = self.node.node_id();
+        let node = self.writer();
         let mut other_trails = self.former_trails();
         other_trails.extend(self.trail.changes().map(|_| changes_of(node)));
         let id = trail.unwrap_or(node);
@@ -197,7 +196,7 @@ impl Audit {
         node: u64,
         holder: u64,
     ) -> Result<CopyAuditTrailResponse, String> {
-        if holder == self.node.node_id() {
+        if holder == self.writer() {
             return Ok(copy_here(self, node).await);
         }
         let client = self.client_of(holder);
@@ -233,7 +232,7 @@ impl TrailService {
     /// Rejects callers that are not members. A removed node still has a valid certificate.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = request.extensions().get::<CallingNode>();
-        let is_member = caller.is_some_and(|caller| self.audit.is_member(caller.node_id));
+        let is_member = caller.is_some_and(|caller| self.audit.node.member_ids().contains(&caller.node_id));
         if !is_member {
             return Err(Status::permission_denied(
                 "the caller is not a member of the region",

@@ -180,13 +180,8 @@ impl Audit {
         &self,
         build_request: impl Fn(Source) -> (u64, SearchRequest),
     ) -> Vec<(Source, Result<SearchResponse, String>)> {
-        let own = self.node.node_id();
-        let others = self
-            .node
-            .status()
-            .members
-            .into_iter()
-            .map(|member| member.node_id);
+        let own = self.writer();
+        let others = self.members().map(|(writer, _)| writer);
         // This node comes first: its search blocks, which must not count against the others' timeouts.
         let members = std::iter::once(own).chain(others.filter(|node| *node != own));
         let mut sources: Vec<Source> = members.map(|node| Source { node, holder: node }).collect();

@@ -372,7 +372,7 @@ async fn boot_count_is_unchanged_if_the_write_fails() {
 fn restore_restarts_if_interrupted_but_not_if_finished() {
     let folder = TempDir::new().unwrap();
     let path = folder.path();
-    let begin = || DataFolder::begin_restore(path, &identity(1), &TestRootKey(9), options());
+    let begin = || DataFolder::begin_restore(path, &identity(1), 0, &TestRootKey(9), options());
     // The `lost+found` folder of a new file system must neither block the restore nor be deleted.
     let of_file_system = path.join("lost+found");
     fs::create_dir(&of_file_system).unwrap();

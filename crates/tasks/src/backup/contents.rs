@@ -14,7 +14,7 @@ use kms_keyring::seal::offline::{Search, keyring_of, seals_of};
 use kms_object_store::{Download, Location, Patience};
 use kms_platform::config::Config;
 use kms_platform::errors::OperationError;
-use kms_raft::{AppliedId, FEATURE_LEVEL, Replay, decode_row, state_hash};
+use kms_raft::{AppliedId, FEATURE_LEVEL, MemberStatus, Replay, decode_row, state_hash, used_disks};
 use kms_seal::{Provider, Seal, SealError, Secret, decode_seals};
 use kms_storage::{ProgressLog, StorageError};
 use std::fs::File;
@@ -55,6 +55,19 @@ impl Contents {
         self.replay.last.index
     }
 
+    /// The keyring that opens the state.
+    pub const fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// The newest disk of each node id that the region has used.
+    ///
+    /// # Errors
+    /// If the membership cannot be decoded.
+    pub fn used_disks(&self) -> Result<Vec<MemberStatus>, ContentsError> {
+        Ok(used_disks(&self.replay.members)?)
+    }
+
     /// The id of the root key that opens the state.
     pub fn root_key(&self) -> RootKeyId {
         self.keyring.root().id()
@@ -65,20 +78,25 @@ impl Contents {
     /// # Errors
     /// [`ContentsError::Wrapped`] for the first that cannot.
     pub fn verify_secrets(&self) -> Result<(), ContentsError> {
-        let state = self.state();
-        let keyring = &self.keyring;
-        let verified = keyring.verify_region_keys(state);
-        verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
-
-        let mut progress = ProgressLog::start("decrypting the secrets in a backup", "rows");
-        for row in state.rows() {
-            progress.advance(1);
-            let verified = keyring.verify_row(state, &row);
-            verified
-                .map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
-        }
-        Ok(())
+        verify_secrets(&self.keyring, self.state())
     }
+}
+
+/// Checks that the region's own keys and every wrapped secret in `state` can be decrypted.
+///
+/// # Errors
+/// [`ContentsError::Wrapped`] for the first that cannot.
+pub fn verify_secrets(keyring: &Keyring, state: &State) -> Result<(), ContentsError> {
+    let verified = keyring.verify_region_keys(state);
+    verified.map_err(|error| ContentsError::Wrapped("the region's own keys".to_owned(), error))?;
+
+    let mut progress = ProgressLog::start("decrypting the secrets in a backup", "rows");
+    for row in state.rows() {
+        progress.advance(1);
+        let verified = keyring.verify_row(state, &row);
+        verified.map_err(|error| ContentsError::Wrapped(format!("the secret in {:?}", row.key()), error))?;
+    }
+    Ok(())
 }
 
 /// The reason why a backup or a surviving data folder cannot be read or restored.
@@ -171,6 +189,8 @@ pub enum SealSource {
     Backup,
     /// Also those on the node's disk.
     BackupAndNode,
+    /// The same, for a running node, which must not prompt for a secret.
+    RunningNode,
 }
 
 /// Reads and verifies a backup of the configured region. Without a `secret`, it tries the automatic seals and
@@ -219,10 +239,10 @@ pub async fn read_backup(
                 .ok_or_else(|| inconsistent("the backup's key is malformed"))?,
         ),
     };
-    if seals == SealSource::BackupAndNode {
+    if seals != SealSource::Backup {
         search.add_seals_of_node();
     }
-    let unsealed = search.run(secret).await;
+    let unsealed = search.run_with(secret, seals != SealSource::RunningNode).await;
     let unsealed = unsealed.map_err(|problem| ContentsError::RootKey(backup.to_string().into(), problem))?;
 
     let contents = load(reader, backup, keyring_of(unsealed.keys)?, |rows| {

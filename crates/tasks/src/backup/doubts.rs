@@ -57,7 +57,7 @@ const fn had_store(region: &Region) -> bool {
 }
 
 /// Returns the doubt about a restore whose configuration names no backup store.
-pub fn doubts_without_store(contents: &Contents) -> Option<Doubt> {
+pub(super) fn doubts_without_store(contents: &Contents) -> Option<Doubt> {
     let region = contents.state().region().filter(|region| had_store(region))?;
     let store = region
         .backup_store
@@ -72,7 +72,7 @@ pub fn doubts_without_store(contents: &Contents) -> Option<Doubt> {
 ///
 /// # Errors
 /// Fails if the store cannot be listed.
-pub fn doubts_about_store<'a>(
+pub(super) fn doubts_about_store<'a>(
     store: &'a BackupStore,
     contents: &'a Contents,
 ) -> LocalBoxFuture<'a, Result<Vec<Doubt>, StoreError>> {
@@ -108,7 +108,10 @@ pub fn doubts_about_store<'a>(
 }
 
 /// Searches the audit archive beyond the state, and beyond the part of the store that was compared with it.
-pub fn doubts_from_archive<'a>(config: &'a Config, contents: &'a Contents) -> LocalBoxFuture<'a, Vec<Doubt>> {
+pub(super) fn doubts_from_archive<'a>(
+    config: &'a Config,
+    contents: &'a Contents,
+) -> LocalBoxFuture<'a, Vec<Doubt>> {
     Box::pin(async move {
         let end = contents.later.end(&contents.replay);
         let found = later_material(config, contents.state(), end).await;

@@ -11,12 +11,15 @@ use kms_domain::vocabulary::Timestamp;
 use kms_domain::{Command, Proposal, State};
 use kms_keyring::seal::offline::seals_of;
 use kms_platform::config::Config;
+use kms_platform::data_folder::rebuild::{self, Rebuild};
 use kms_platform::data_folder::{log_options, owner};
-use kms_raft::{NodeId, first_free_node_id, member_ids, write_restored_state};
+use kms_raft::{MemberStatus, NodeId, member_ids, used_disks, write_restored_state};
 use kms_seal::Seal;
-use kms_service::audit;
+use kms_service::audit::TrailStart;
 use kms_storage::DataFolder;
 use kms_text::{count, escape_for_terminal};
+use kms_trail::{GENERATION_MAX, Hex, Note, writer_id};
+use std::path::Path;
 
 /// A summary of a completed restore.
 #[derive(Debug)]
@@ -25,10 +28,10 @@ pub struct Restored {
     pub as_of: Timestamp,
     /// The number of keys in the state.
     pub keys: usize,
-    /// The id of the restored region's first node.
-    pub node_id: NodeId,
-    /// Whether the region has peer regions from which it can catch up.
-    pub has_peers: bool,
+    /// The revocations that only the audit archive had, and that were applied.
+    pub applied: Vec<String>,
+    /// How the node's new audit trail begins.
+    pub trail: TrailStart,
     /// A warning for the operator about restored access that may have been revoked since.
     pub access_warning: String,
     /// A description of which former nodes' audit trails were kept.
@@ -41,15 +44,24 @@ pub struct Restored {
     pub seal_notes: Vec<String>,
 }
 
-/// Restores the region's state into the configured data folder, which must be empty. `address` is the Raft
-/// address at which other nodes reach this node.
+/// The node on which a region is restored.
+pub struct Destination {
+    /// The Raft address at which other nodes reach it.
+    pub address: String,
+    /// The lowest generation that its disk may get.
+    pub generation_min: u32,
+    /// Whether the node is still writing an old audit trail, so that the caller must start [`Restored::trail`].
+    pub is_running: bool,
+}
+
+/// Restores the region's state into the configured data folder, which must be empty.
 ///
 /// # Errors
 /// See [`ContentsError`]. An interrupted restore can be run again.
 pub async fn restore(
     config: &Config,
     contents: Contents,
-    address: &str,
+    destination: Destination,
     now: Timestamp,
 ) -> Result<Restored, ContentsError> {
     let node = seals_of(config);
@@ -78,11 +90,24 @@ pub async fn restore(
         }
     };
 
-    check_node_id_is_unused(config.node_id, first_free_node_id(&members)?)?;
+    let generation = new_generation(config.node_id, &used_disks(&members)?, destination.generation_min)?;
 
     let former_key = keyring.signing_key(&state);
     let former_key = former_key.map_err(|error| ContentsError::Refused(error.to_string()))?;
-    let former = (member_ids(&members)?, *former_key.verifying_key().as_bytes());
+    let former_members = member_ids(&members)?.into_iter();
+    let trail = TrailStart {
+        writer: writer_id(config.node_id, generation),
+        survivor: survivor.map(Path::to_owned),
+        unsigned_writer: None,
+        notes: vec![Note::RegionRestored {
+            former_nodes: former_members
+                .map(|(node_id, generation)| writer_id(node_id, generation))
+                .collect(),
+            former_key: Hex(*former_key.verifying_key().as_bytes()),
+            log_index: Some(log_index),
+        }],
+    };
+
     if let Some(region) = state.region() {
         settled.push(SettledHistory {
             incarnation: region.incarnation,
@@ -103,6 +128,7 @@ pub async fn restore(
     let disk = DataFolder::begin_restore(
         &config.data_dir,
         &owner(config),
+        generation,
         &keyring,
         log_options(&config.data_dir),
     )?;
@@ -112,23 +138,30 @@ pub async fn restore(
     let is_of_root = |seal: &Seal| seal.root_key == root.id();
     let seal_notes = restore_seals(config, saved_region.as_deref(), &node, seals, &root).await?;
 
-    let audit_trails = audit::begin_after_restore(config, survivor, former, log_index, now.0).await;
+    let audit_trails = if destination.is_running {
+        Ok(String::new())
+    } else {
+        trail.begin(config, now.0).await
+    };
+    if generation > 0 {
+        rebuild::record(&config.data_dir, Rebuild::Restored)
+            .map_err(|error| ContentsError::File(config.data_dir.clone(), error))?;
+    }
     let restored = Restored {
         audit_trails: audit_trails
             .map_err(|error| ContentsError::Refused(format!("cannot begin the audit trail: {error}")))?,
         as_of: state.region().and_then(|region| region.as_of).unwrap_or_default(),
         keys: state.key_count(),
-        node_id: config.node_id,
-        has_peers: state.peers().next().is_some(),
+        trail,
         access_warning: access_warning(&state, &applied),
         root_key: root.id(),
         seals: node.list()?.into_iter().filter(is_of_root).collect(),
         seal_notes,
+        applied,
     };
 
-    let address = address.to_owned();
     let writing = tokio::task::spawn_blocking(move || {
-        write_restored_state(&disk, &state, log_index, &members, &address)?;
+        write_restored_state(&disk, &state, log_index, &members, &destination.address)?;
         disk.end_restore()
     });
     writing
@@ -137,14 +170,21 @@ pub async fn restore(
     Ok(restored)
 }
 
-fn check_node_id_is_unused(node_id: NodeId, free: NodeId) -> Result<(), ContentsError> {
-    if node_id < free {
+/// Chooses a generation with which the restored node's trail has a higher id than all earlier ones. A verifier relies on
+/// that to tell which trails the region's former key may have signed.
+fn new_generation(node_id: NodeId, used: &[MemberStatus], least: u32) -> Result<u32, ContentsError> {
+    let is_new_id = used
+        .iter()
+        .all(|disk| writer_id(disk.node_id, disk.generation) < node_id);
+    let newest = used.iter().map(|disk| disk.generation).max().unwrap_or(0);
+
+    let generation = least.max(if is_new_id { 0 } else { newest + 1 });
+    if generation > GENERATION_MAX {
         return Err(ContentsError::Refused(format!(
-            "node id {node_id} may have been used before the restore: set node_id to {free} or higher, and \
-             issue certificates for that id"
+            "a region's disks cannot have more than {GENERATION_MAX} generations"
         )));
     }
-    Ok(())
+    Ok(generation)
 }
 
 /// Applies the revocations that need no operator, and describes them. The leader applies those that must wait for a peer.

@@ -5,10 +5,11 @@ use super::contents::{Contents, ContentsError, Origin};
 use kms_crypto::SecretKey256;
 use kms_crypto::seal::key_of;
 use kms_crypto::wrap::RootKey;
+use kms_keyring::Keyring;
 use kms_keyring::seal::offline::{Search, keyring_of, seals_in, seals_of};
 use kms_platform::config::Config;
-use kms_raft::{FEATURE_LEVEL, surviving_state};
-use kms_seal::{Secret, decode_seals, encode_seals};
+use kms_raft::{FEATURE_LEVEL, Node, Replay, surviving_state};
+use kms_seal::{Seal, Secret, decode_seals, encode_seals};
 use kms_storage::{DataFolder, LogOptions};
 use std::path::Path;
 
@@ -81,6 +82,24 @@ async fn read(
         return Err(ContentsError::TooNew(level));
     }
 
+    contents_of(folder, replay, &keyring, unsealed.seals)
+}
+
+/// Reads the state of a running node whose region has lost its quorum. Blocks on the disk.
+///
+/// # Errors
+/// See [`ContentsError`].
+pub fn read_own_disk(config: &Config, node: &Node, keyring: &Keyring) -> Result<Contents, ContentsError> {
+    let seals = decode_seals(&encode_seals(&seals_of(config).list()?))?;
+    contents_of(&config.data_dir, node.surviving_state()?, keyring, seals)
+}
+
+fn contents_of(
+    folder: &Path,
+    replay: Replay,
+    keyring: &Keyring,
+    seals: Vec<Seal>,
+) -> Result<Contents, ContentsError> {
     // A folder that was in the middle of a rotation opens with two root keys. The restored region keeps one.
     let root = keyring.root_of(&replay.state);
     let root = root.map_err(|error| ContentsError::RootKey(folder.to_owned(), error.to_string()))?;
@@ -97,6 +116,6 @@ async fn read(
         replay,
         origin: Origin::Survivor(folder.to_owned()),
         keyring,
-        seals: unsealed.seals,
+        seals,
     })
 }

@@ -229,7 +229,7 @@ pub(super) async fn search(
     let on_found = |found: Vec<archive::Found>| {
         shown += found.len();
         let events = found.into_iter().map(|found| AuditEvent {
-            node_id: found.node,
+            node_id: kms_trail::node_id_of(found.node),
             record: found.text,
         });
         listing.add(events.collect())
@@ -258,7 +258,7 @@ async fn uploaded(
     sources: &Sources,
 ) -> BTreeMap<Stream, u64> {
     let mut uploaded = BTreeMap::new();
-    let members = region.members.iter().map(|member| member.node_id);
+    let members = checking::writers(region);
     for node in members.filter(|node| sources.includes(&region.region, *node)) {
         let incarnation = region.incarnation.clone();
         match timeout(MEMBER_TIMEOUT, checking::read(connection, node, node, u64::MAX)).await {

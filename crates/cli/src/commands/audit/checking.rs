@@ -2,7 +2,7 @@
 //! records.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use kms_proto::admin::v1::{
     AcknowledgeAuditTrailLossRequest, GetRegionIdentityRequest, ReadAuditTrailRequest,
     ReadAuditTrailResponse, RegionStatusRequest, RegionStatusResponse,
 };
-use kms_trail::{Finding, Report, Verifier, link_of, node_of, trail_name};
+use kms_trail::{Finding, Report, Verifier, link_of, node_id_of, node_of, trail_name, writer_id};
 use serde_json::{Value, json};
 
 use super::{ANSWER_BYTES_MAX, TIMEOUT};
@@ -53,7 +53,7 @@ fn node_of_region(text: &str) -> Result<(String, u64), &'static str> {
 
 impl Sources {
     pub(super) fn includes(&self, region: &str, trail: u64) -> bool {
-        !self.without.contains(&(region.to_owned(), node_of(trail)))
+        !self.without.contains(&(region.to_owned(), node_id_of(trail)))
     }
 
     /// Removes the findings about nodes that `--without` excludes.
@@ -85,17 +85,9 @@ pub(super) async fn acknowledge_loss(
     yes: bool,
 ) -> Result<(), Failure> {
     let report = check_trails(session, sources, &mut |_| Ok(())).await?;
+    let lost = writers_of(&report, report.losses.iter().chain(&report.acknowledged_losses));
     for node in nodes {
-        let is_lost = |loss: &Finding| {
-            let (region, trail) = &loss.trail;
-            node_of(*trail) == *node && report.trails.keys().any(|(own, _)| own == region)
-        };
-        if !report
-            .losses
-            .iter()
-            .chain(&report.acknowledged_losses)
-            .any(is_lost)
-        {
+        if !lost.iter().any(|writer| node_id_of(*writer) == *node) {
             return Err(Failure::Usage(format!(
                 "`kmsctl audit verify` does not report the trail of node {node} as lost; nothing was \
                  acknowledged"
@@ -107,11 +99,44 @@ pub(super) async fn acknowledge_loss(
         yes,
     )?;
 
+    let named = lost
+        .into_iter()
+        .filter(|writer| nodes.contains(&node_id_of(*writer)));
+    acknowledge(session, named.collect(), reason).await?;
+    output::done(session.format(), "the loss is acknowledged")
+}
+
+/// Records the loss of every trail that `verify` reports as lost, and returns their number. Nodes that do not respond are
+/// left out.
+pub(crate) async fn acknowledge_all_losses(
+    session: &Session,
+    silent: Vec<(String, u64)>,
+    reason: &str,
+) -> Result<usize, Failure> {
+    let sources = Sources {
+        without: silent,
+        witness: None,
+    };
+    let report = check_trails(session, &sources, &mut |_| Ok(())).await?;
+    let lost = writers_of(&report, report.losses.iter());
+    let count = lost.len();
+    acknowledge(session, lost, reason).await.map(|()| count)
+}
+
+/// Returns the writers of those lost trails that belong to the verified region.
+fn writers_of<'a>(report: &Report, losses: impl Iterator<Item = &'a Finding>) -> BTreeSet<u64> {
+    losses
+        .filter(|loss| report.trails.keys().any(|(own, _)| *own == loss.trail.0))
+        .map(|loss| node_of(loss.trail.1))
+        .collect()
+}
+
+async fn acknowledge(session: &Session, writers: BTreeSet<u64>, reason: &str) -> Result<(), Failure> {
     let connection = session.admin(TIMEOUT)?;
     let mut unapproved = Vec::new();
-    for node in nodes {
+    for node_id in writers {
         let request = AcknowledgeAuditTrailLossRequest {
-            node_id: *node,
+            node_id,
             reason: reason.to_owned(),
         };
         match connection.call(request).await {
@@ -122,7 +147,7 @@ pub(super) async fn acknowledge_loss(
     if !unapproved.is_empty() {
         return Err(Failure::ApprovalRequired(unapproved));
     }
-    output::done(session.format(), "the loss is acknowledged")
+    Ok(())
 }
 
 /// Verifies the trails of all nodes of the region.
@@ -265,11 +290,14 @@ async fn region_verifier(
             )));
         }
     }
-    verifier.set_members(
-        region,
-        status.members.iter().map(|member| member.node_id).collect(),
-    );
+    verifier.set_members(region, writers(status).collect());
     Ok(verifier)
+}
+
+/// Returns the ids under which the members write their trails.
+pub(super) fn writers(status: &RegionStatusResponse) -> impl Iterator<Item = u64> {
+    let members = status.members.iter();
+    members.map(|member| writer_id(member.node_id, member.generation))
 }
 
 /// A trail's place in the order of reading: its node if that is a former member, and the trail's id.
@@ -282,7 +310,7 @@ async fn find_trails(
     sources: &Sources,
 ) -> Result<BTreeMap<Place, Unread>, Failure> {
     let region = &status.region;
-    let members = status.members.iter().map(|member| member.node_id);
+    let members = writers(status);
     // Read current members first, then former nodes from newest to oldest: a trail may name the key that
     // signed older ones.
     let order = |trail: u64, holder: u64| {

@@ -7,9 +7,11 @@ use kms_proto::admin::v1::{CopyAuditTrailRequest, CopyAuditTrailResponse, Region
 use tokio::time::{Instant, sleep};
 
 use super::TIMEOUT;
+use super::checking::writers;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output;
+use kms_trail::node_id_of;
 
 /// The wait between two polls. The server also waits, up to a second.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -31,23 +33,32 @@ impl TrailCopy {
     /// When the trail is readable, but no member can store it.
     pub(crate) async fn start(connection: Connection, node_id: u64) -> Result<Option<Self>, Failure> {
         let status = connection.call(RegionStatusRequest {}).await?;
-        let members: Vec<u64> = status.members.iter().map(|member| member.node_id).collect();
+        let members: Vec<u64> = writers(&status).collect();
         // RemoveNode explains why these cannot be removed.
-        if !members.contains(&node_id) || members.len() == 1 {
+        let source = members
+            .iter()
+            .copied()
+            .find(|writer| node_id_of(*writer) == node_id);
+        let Some(source) = source.filter(|_| members.len() > 1) else {
             return Ok(None);
-        }
+        };
 
         let mut problems = Vec::new();
         let mut is_unwritable = false;
-        for holder_id in members.into_iter().filter(|member| *member != node_id) {
-            let request = CopyAuditTrailRequest { node_id, holder_id };
+        for holder_id in members.into_iter().filter(|member| *member != source) {
+            let request = CopyAuditTrailRequest {
+                node_id: source,
+                holder_id,
+            };
             let progress = catch_up(&connection, request).await?;
             if progress.caught_up {
                 return Ok(Some(Self { connection, request }));
             }
 
             is_unwritable |= progress.unwritable.is_some();
-            problems.extend(problem_of(progress).map(|problem| format!("to node {holder_id}: {problem}")));
+            problems.extend(
+                problem_of(progress).map(|problem| format!("to node {}: {problem}", node_id_of(holder_id))),
+            );
         }
 
         let problems = problems.join("; ");
@@ -69,7 +80,7 @@ impl TrailCopy {
 
     /// Waits for the last lines, after the node was removed.
     pub(crate) async fn finish(self) {
-        let CopyAuditTrailRequest { node_id, holder_id } = self.request;
+        let [node_id, holder_id] = [self.request.node_id, self.request.holder_id].map(node_id_of);
         let deadline = Instant::now() + TIMEOUT;
         let mut problem = None;
         // The removed node can no longer reach the holder, so each endpoint is tried.

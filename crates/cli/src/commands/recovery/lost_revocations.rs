@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::{ListLostRevocationsRequest, SettleLostRevocationsRequest};
+use kms_proto::admin::v1::{
+    ListLostRevocationsRequest, SettleLostRevocationsRequest, SettleLostRevocationsResponse,
+};
 use kms_text::count;
 use serde_json::Value;
 
@@ -91,10 +93,7 @@ impl Selection {
             all: self.all,
             apply,
         };
-        let response = session
-            .admin(SETTLE_TIMEOUT)?
-            .call_large(request, RESPONSE_BYTES_MAX)
-            .await?;
+        let response = send(session, request).await?;
 
         let value = message::of(&response);
         output::print(session.format(), &value, || {
@@ -118,6 +117,14 @@ impl Selection {
             ))),
         }
     }
+}
+
+pub(crate) async fn send(
+    session: &Session,
+    request: SettleLostRevocationsRequest,
+) -> Result<SettleLostRevocationsResponse, Failure> {
+    let connection = session.admin(SETTLE_TIMEOUT)?;
+    connection.call_large(request, RESPONSE_BYTES_MAX).await
 }
 
 async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {

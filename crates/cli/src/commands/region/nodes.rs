@@ -72,9 +72,7 @@ pub(super) async fn set_address(session: &Session, node: &NodeAddress) -> Result
 
 pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result<(), Failure> {
     confirm(
-        &format!(
-            "Node {node_id} will be removed permanently. Neither its id nor its disk can rejoin the region."
-        ),
+        &format!("Node {node_id} will be removed permanently. Its disk can never rejoin the region."),
         yes,
     )?;
     require_serving_node(session).await?;

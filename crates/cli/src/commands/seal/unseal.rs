@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse, SealSecret, UnsealRequest};
+use kms_seal::input;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::nodes::{Node, Nodes, each, incomplete, report};
@@ -36,74 +37,88 @@ pub(crate) struct Unseal {
 
 impl Unseal {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let mut nodes = Nodes::survey(session).await?;
-        let copied = nodes.copy_seals_to_new_nodes().await?;
-        if !copied.is_empty() {
-            nodes.nodes.retain(|node| copied.contains(&node.id));
-            each(&nodes.nodes, |node| async move {
-                Ok(poll(&node, has_tried_its_seals).await)
-            })
-            .await;
-            nodes = Nodes::survey(session).await?;
-        }
+        let read_secret = |provider: &str| self.secret.read(provider);
+        let (outcomes, missing) = unseal_all(session, self.ask_passphrase, read_secret).await?;
+        report(session, outcomes, &missing)
+    }
+}
 
-        let (sealed, unsealed): (Vec<_>, Vec<_>) =
-            nodes.nodes.into_iter().partition(|node| node.seals.sealed);
-        let mut outcomes = Vec::new();
-        for node in &unsealed {
-            let text = if copied.contains(&node.id) {
-                "unsealed automatically"
-            } else {
-                "was not sealed"
-            };
-            outcomes.push((node.id, Ok(text.to_owned())));
-        }
+/// What happened on each node.
+type Outcomes = Vec<(u64, Result<String, Failure>)>;
 
-        if !sealed.is_empty() {
-            let secret = self.read_secret(&sealed)?;
-            let results = each(&sealed, |node| unseal(node, secret.clone())).await;
-            // If the secret opened nothing, its error is the whole result.
-            if results.iter().all(|(_, result)| result.is_err()) {
-                outcomes.clear();
-            }
-            outcomes.extend(results);
-        }
-        report(session, outcomes, &nodes.missing)
+/// Unseals every sealed node. `read_secret` is given a provider, and is called only if a node needs a secret. Also
+/// returns a line for each node that did not respond.
+pub(in crate::commands) async fn unseal_all(
+    session: &Session,
+    prefers_passphrase: bool,
+    read_secret: impl FnOnce(&str) -> Result<SealSecret, Failure>,
+) -> Result<(Outcomes, Vec<String>), Failure> {
+    let mut nodes = Nodes::survey(session).await?;
+    let copied = nodes.copy_seals_to_new_nodes().await?;
+    if !copied.is_empty() {
+        nodes.nodes.retain(|node| copied.contains(&node.id));
+        each(&nodes.nodes, |node| async move {
+            Ok(poll(&node, has_tried_its_seals).await)
+        })
+        .await;
+        nodes = Nodes::survey(session).await?;
     }
 
-    fn read_secret(&self, sealed: &[Rc<Node>]) -> Result<SealSecret, Failure> {
-        let accepts = |provider| {
-            sealed
-                .iter()
-                .any(|node| node.current_seals().any(|seal| seal.provider == provider))
+    let (sealed, unsealed): (Vec<_>, Vec<_>) = nodes.nodes.into_iter().partition(|node| node.seals.sealed);
+    let mut outcomes = Vec::new();
+    for node in &unsealed {
+        let text = if copied.contains(&node.id) {
+            "unsealed automatically"
+        } else {
+            "was not sealed"
         };
-        let provider = match (accepts("shamir"), accepts("passphrase")) {
-            (false, false) => {
-                // A node without any seal advises this command, which has found none to copy.
-                let reason = |node: &Rc<Node>| {
-                    let advice = "To copy the seals of another node, run: kmsctl seal unseal";
-                    let reason = node.status.not_serving_reason();
-                    let reason = reason.replace(advice, "No other node that responded has seals to copy.");
-                    format!("node {}: {reason}", node.id)
-                };
-                let reasons: Vec<String> = sealed.iter().map(reason).collect();
-                let heading = "the sealed nodes have no seal that shares or a passphrase could open";
-                return Err(incomplete(heading, &reasons, "See docs/runbooks/sealed-node.md."));
-            }
-            (true, _) if !self.ask_passphrase => "shamir",
-            _ => "passphrase",
-        };
+        outcomes.push((node.id, Ok(text.to_owned())));
+    }
 
-        if self.secret.provider().is_none() {
-            let ids: Vec<String> = sealed.iter().map(|node| node.id.to_string()).collect();
+    if !sealed.is_empty() {
+        let ids: Vec<String> = sealed.iter().map(|node| node.id.to_string()).collect();
+        let provider = choose_provider(&sealed, prefers_passphrase)?;
+        if input::has_terminal() {
             output::print_stderr(&format!(
                 "Sealed nodes of {}: {}",
                 sealed[0].status.region,
                 ids.join(", ")
             ));
         }
-        self.secret.read(provider)
+
+        let secret = read_secret(provider)?;
+        let results = each(&sealed, |node| unseal(node, secret.clone())).await;
+        // If the secret opened nothing, its error is the whole result.
+        if results.iter().all(|(_, result)| result.is_err()) {
+            outcomes.clear();
+        }
+        outcomes.extend(results);
     }
+    Ok((outcomes, nodes.missing))
+}
+
+fn choose_provider(sealed: &[Rc<Node>], prefers_passphrase: bool) -> Result<&'static str, Failure> {
+    let accepts = |provider| {
+        sealed
+            .iter()
+            .any(|node| node.current_seals().any(|seal| seal.provider == provider))
+    };
+    Ok(match (accepts("shamir"), accepts("passphrase")) {
+        (false, false) => {
+            // A node without any seal advises this command, which has found none to copy.
+            let reason = |node: &Rc<Node>| {
+                let advice = "To copy the seals of another node, run: kmsctl seal unseal";
+                let reason = node.status.not_serving_reason();
+                let reason = reason.replace(advice, "No other node that responded has seals to copy.");
+                format!("node {}: {reason}", node.id)
+            };
+            let reasons: Vec<String> = sealed.iter().map(reason).collect();
+            let heading = "the sealed nodes have no seal that shares or a passphrase could open";
+            return Err(incomplete(heading, &reasons, "See docs/runbooks/sealed-node.md."));
+        }
+        (true, _) if !prefers_passphrase => "shamir",
+        _ => "passphrase",
+    })
 }
 
 /// Submits the secret, and waits until the node has opened its data folder with it.

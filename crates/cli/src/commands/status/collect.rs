@@ -21,7 +21,7 @@ use crate::session::Session;
 pub(in crate::commands) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Queries every context, or only the node of `--endpoint`. Fails only if the arguments select no context.
-pub(super) async fn observe(session: &Session) -> Result<Observations, Failure> {
+pub(in crate::commands) async fn observe(session: &Session) -> Result<Observations, Failure> {
     let all = session.config().contexts.iter();
     let mut contexts: Vec<(&str, &Context)> = all.map(|(name, context)| (name.as_str(), context)).collect();
     let selected = match session.context() {

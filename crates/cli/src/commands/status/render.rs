@@ -5,7 +5,7 @@ mod answers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kms_diagnosis::{
-    AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
+    Action, AuditState, BackupState, DiskState, Problem, Reachability, RegionSummary, Report, Severity, Step,
     short_duration,
 };
 use kms_text::{count, escape_for_terminal};
@@ -19,7 +19,7 @@ const HEADINGS: [&str; 12] = [
 ];
 
 /// Any outages, the table of regions, the answers, the problems, and a last line with the verdict.
-pub(super) fn report(report: &Report) -> String {
+pub(in crate::commands) fn report(report: &Report) -> String {
     let mut lines = vec![table(&report.regions)];
     lines.extend(commits(&report.regions));
     lines.extend(protections(&report.regions));
@@ -32,8 +32,12 @@ pub(super) fn report(report: &Report) -> String {
     blocks.retain(|lines| !lines.is_empty());
     let summary = blocks.join(&String::new()).join("\n");
 
+    let plan = match report.plan.as_slice() {
+        [] => String::new(),
+        steps => format!("{}\n\n", plan(steps)),
+    };
     if report.problems.is_empty() {
-        return format!("{summary}\n\nOK: no problems found.");
+        return format!("{summary}\n\n{plan}OK: no problems found.");
     }
     let all = report.problems.iter();
     let failing = all
@@ -44,7 +48,24 @@ pub(super) fn report(report: &Report) -> String {
         0 => format!("OK, with {warnings}."),
         _ => format!("FAILING: {}, and {warnings}.", count(failing, "problem")),
     };
-    format!("{summary}\n\n{}\n\n{verdict}", problems(&report.problems, None))
+    format!(
+        "{summary}\n\n{}\n\n{plan}{verdict}",
+        problems(&report.problems, None)
+    )
+}
+
+/// Lists the steps back to health, each with the option that makes its decision.
+pub(in crate::commands) fn plan(steps: &[Step]) -> String {
+    let mut lines = vec!["The plan of `kmsctl recover`:".to_owned()];
+    for (index, step) in steps.iter().enumerate() {
+        let remark = match (&step.action, step.decision) {
+            (Action::ByHand, _) => " (by hand)".to_owned(),
+            (_, Some(decision)) => format!(" (your decision: {})", decision.option()),
+            (_, None) => String::new(),
+        };
+        lines.extend(wrap(&format!("{}. {}{remark}", index + 1, step.description)));
+    }
+    lines.join("\n")
 }
 
 fn table(regions: &[RegionSummary]) -> String {

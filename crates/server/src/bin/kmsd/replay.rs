@@ -5,7 +5,7 @@ use clap::Args;
 use jiff::Timestamp;
 use kms_object_store::{Location, Patience};
 use kms_platform::config::Config;
-use kms_tasks::backup::{self, BackupStore, Comparison, Contents, Doubt, Replayed, StoreError, Until};
+use kms_tasks::backup::{BackupStore, Beyond, Contents, Replayed, Until};
 use kms_text::{count, plural};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -16,49 +16,6 @@ pub(crate) const PATIENCE: Patience = Patience {
     // A closed standard error must not end a restore.
     report: |line| drop(writeln!(io::stderr(), "{line}")),
 };
-
-/// How long it waits for one that is only compared with the source, and may have been lost too.
-const COMPARISON_WAIT: Duration = Duration::from_secs(15);
-
-/// What the backup store and the audit archive have, or may have, beyond the state that is being restored.
-#[derive(Default)]
-pub(crate) struct Beyond {
-    /// The result of the comparison with the store.
-    pub(crate) comparison: Comparison,
-    /// The further reasons why key material may be lost.
-    pub(crate) doubts: Vec<Doubt>,
-}
-
-impl Beyond {
-    /// Describes everything that the operator must accept, each item after a line break. `None` if there is nothing.
-    pub(crate) fn losses(&self) -> Option<String> {
-        let losses = self.comparison.losses.iter().map(ToString::to_string);
-        let items: Vec<String> = losses
-            .chain(self.doubts.iter().map(ToString::to_string))
-            .collect();
-        (!items.is_empty()).then(|| format!("\n{}", items.join("\n")))
-    }
-
-    /// Tells the operator how to avoid those losses.
-    pub(crate) fn remedies(&self) -> String {
-        let mut remedies = Vec::new();
-        if !self.comparison.losses.is_empty() {
-            remedies
-                .push("To restore such a history instead, pass --from with its newest backup, and --replay.");
-        }
-        for doubt in &self.doubts {
-            remedies.push(match doubt {
-                Doubt::Store(_) => "Mount or repair the backup store, and name it in the configuration.",
-                Doubt::Archive(_) => "Mount or repair the audit archive.",
-                Doubt::Archived(_) => {
-                    "Look for a surviving disk, or for newer files of the backup store, which delete markers may hide."
-                }
-            });
-        }
-        remedies.dedup();
-        remedies.join(" ")
-    }
-}
 
 #[derive(Args)]
 #[group(id = "replay_options")]
@@ -100,19 +57,14 @@ impl ReplayOptions {
         let store = BackupStore::open(config)
             .context("cannot replay the archived log")?
             .with_patience(PATIENCE);
-        let replayed = backup::replay(&store, contents, self.until()).await?;
-        // The operator agrees to discard whatever follows the chosen point.
-        let replayed_to = self.until().map_or(replayed.last_index, |_| u64::MAX);
-        let comparison = backup::compare_with_store(&store, contents, Some(replayed_to)).await?;
-        let mut doubts = backup::doubts_about_store(&store, contents).await?;
-        doubts.extend(backup::doubts_from_archive(config, contents).await);
+        let (replayed, mut beyond) = Beyond::replay(config, &store, contents, self.until()).await?;
 
-        // That agreement covers the doubts too, unless the log ends before the chosen point.
+        // The operator's agreement to stop covers the doubts too, unless the log ends before the chosen point.
         let mut description = vec![describe(&replayed, self.until())];
         if replayed.has_stopped {
-            description.extend(doubts.drain(..).map(|doubt| doubt.to_string()));
+            description.extend(beyond.doubts.drain(..).map(|doubt| doubt.to_string()));
         }
-        Ok((description.join("\n"), Beyond { comparison, doubts }))
+        Ok((description.join("\n"), beyond))
     }
 }
 
@@ -163,34 +115,5 @@ pub(crate) fn confirm_discarding() -> anyhow::Result<()> {
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     anyhow::ensure!(answer.trim() == "yes", "the restore was not confirmed");
-    Ok(())
-}
-
-/// Finds what the backup store and the audit archive have beyond a backup or a surviving disk.
-pub(crate) async fn compare(config: &Config, contents: &mut Contents) -> Beyond {
-    let mut beyond = Beyond::default();
-    if config.backup.is_none() {
-        beyond.doubts.extend(backup::doubts_without_store(contents));
-    } else if let Err(error) = compare_with_store(config, contents, &mut beyond).await {
-        beyond.doubts.push(Doubt::Store(error.to_string()));
-    }
-
-    beyond
-        .doubts
-        .extend(backup::doubts_from_archive(config, contents).await);
-    beyond
-}
-
-async fn compare_with_store(
-    config: &Config,
-    contents: &mut Contents,
-    beyond: &mut Beyond,
-) -> Result<(), StoreError> {
-    let store = BackupStore::open(config)?.with_patience(Patience {
-        limit: COMPARISON_WAIT,
-        ..PATIENCE
-    });
-    beyond.comparison = backup::compare_with_store(&store, contents, None).await?;
-    beyond.doubts = backup::doubts_about_store(&store, contents).await?;
     Ok(())
 }

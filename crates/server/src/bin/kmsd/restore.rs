@@ -1,6 +1,6 @@
 //! `kmsd restore`, `kmsd verify-backup` and `kmsd list-backups`. `kms_tasks::backup` does the work.
 
-use crate::replay::{Beyond, PATIENCE, ReplayOptions, compare, confirm_discarding};
+use crate::replay::{PATIENCE, ReplayOptions, confirm_discarding};
 use anyhow::Context;
 use clap::Args;
 use kms_keyring::seal::offline::read_secret;
@@ -9,7 +9,7 @@ use kms_platform::clock::Clock;
 use kms_platform::config::Config;
 use kms_platform::memory;
 use kms_seal::{Provider, Secret, Settings};
-use kms_tasks::backup::{self, BackupStore, Contents, Restored, SealSource};
+use kms_tasks::backup::{self, BackupStore, Beyond, Contents, Destination, Restored, SealSource};
 use kms_text::count;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ impl SecretFiles {
 
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// The node's configuration file. Its node id must be higher than any that the region has ever used
+    /// The node's configuration file
     #[arg(long)]
     config: PathBuf,
     #[command(flatten)]
@@ -85,7 +85,12 @@ impl Restore {
         let restored = crate::runtime()?.block_on(Box::pin(async {
             let contents = self.read(&config).await?;
             let now = Clock::new(&config.data_dir).own();
-            anyhow::Ok(backup::restore(&config, contents, &address, now).await?)
+            let destination = Destination {
+                address,
+                generation_min: 0,
+                is_running: false,
+            };
+            anyhow::Ok(backup::restore(&config, contents, destination, now).await?)
         }));
         report(&config, restored.context("nothing was restored")?)
     }
@@ -107,7 +112,7 @@ impl Restore {
     ) -> anyhow::Result<Contents> {
         let mut contents = backup::read_survivor(config, folder, secret).await?;
 
-        let beyond = compare(config, &mut contents).await;
+        let beyond = Beyond::compare(config, &mut contents, PATIENCE).await;
         if !self.although_behind
             && let Some(time) = beyond.comparison.newer_until
         {
@@ -144,7 +149,7 @@ impl Restore {
             writeln!(out, "{replayed}")?;
             beyond
         } else {
-            compare(config, &mut contents).await
+            Beyond::compare(config, &mut contents, PATIENCE).await
         };
 
         self.check_losses(&beyond)?;
@@ -182,13 +187,12 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
     let Restored {
         as_of,
         keys,
-        node_id,
-        has_peers,
         access_warning,
         audit_trails,
         root_key,
         seals,
         seal_notes,
+        ..
     } = restored;
     let region = &config.region;
     let mut out = std::io::stdout().lock();
@@ -212,21 +216,10 @@ fn report(config: &Config, restored: Restored) -> anyhow::Result<()> {
     let as_of = jiff::Timestamp::from_millisecond(i64::try_from(as_of.0)?)?;
     writeln!(
         out,
-        "Restored {region} as of {as_of}, with {}. It is fenced, so it does not use its keys yet.\nStart this node \
-         with `kmsd run`, and add the other nodes with `kmsctl region add-node`, using ids from {} up. Then run:",
+        "Restored {region} as of {as_of}, with {}. It is fenced, so it does not use its keys yet.\nStart this node, \
+         and the other nodes with empty data folders. Then run:\n  kmsctl recover",
         count(keys, "key"),
-        node_id + 1
     )?;
-    if has_peers {
-        writeln!(
-            out,
-            "  kmsctl --context OTHER region pair --with {region} --mutual    # in every other region\n  kmsctl \
-             --context OTHER disaster readmit {region}    # in one of them\nIf all regions were restored, run \
-             `kmsctl council refound` in one region instead of `disaster readmit`."
-        )?;
-    } else {
-        writeln!(out, "  kmsctl --context {region} region unfence")?;
-    }
 
     writeln!(out, "\n{access_warning}")?;
     Ok(())

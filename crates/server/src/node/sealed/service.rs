@@ -1,9 +1,9 @@
-//! The admin API of a sealed node. It implements seven calls, and rejects the others with the reason.
+//! The admin API of a sealed node. It implements the calls that unseal or rebuild the node, and rejects the others with the reason.
 
-use http::Request;
+use http::{HeaderMap, Request};
 use kms_admin::{
-    PATH_PREFIX, error_status, get_certificates, install_certificates, install_revocation_lists, log_outcome,
-    respond, revoked_certificates, role_denial,
+    PATH_PREFIX, Rebuilder, Refusal, error_status, get_certificates, install_certificates,
+    install_revocation_lists, log_outcome, respond, revoked_certificates, role_denial,
 };
 use kms_domain::KmsError;
 use kms_keyring::seal::manager::{SealManager, refusal, secret};
@@ -30,6 +30,7 @@ pub(super) struct SealedService {
     tls: ListenerTls,
     seals: Arc<SealManager>,
     calls: Arc<SealedCalls>,
+    rebuilder: Arc<Rebuilder>,
     /// Receives the calls of other services.
     others: Router,
 }
@@ -40,6 +41,7 @@ impl SealedService {
         tls: ListenerTls,
         seals: Arc<SealManager>,
         calls: Arc<SealedCalls>,
+        rebuilder: Arc<Rebuilder>,
         others: Router,
     ) -> Self {
         let identity = v1::RegionStatusResponse {
@@ -50,7 +52,8 @@ impl SealedService {
             software_commit: crate::version::commit().to_owned(),
             newest_feature_level: kms_platform::feature_level::known(&config.data_dir),
             approvals: config.admin.approvals,
-            ..Default::default()
+            is_formatted: kms_storage::is_formatted(&config.data_dir),
+            ..rebuilder.status()
         };
         Self {
             identity,
@@ -58,6 +61,7 @@ impl SealedService {
             tls,
             seals,
             calls,
+            rebuilder,
             others,
         }
     }
@@ -79,12 +83,11 @@ impl SealedService {
         status(&OperationError::Unavailable(format!("node {node} is {reason}")))
     }
 
-    /// Runs a call, logs it, and keeps it for the audit trail. The call runs in a task of its own, so that a
-    /// caller that disconnects cannot leave an attempt unrecorded.
+    /// Runs a call on the node's seals or certificates.
     fn run<Q, R, F>(
         &self,
         name: &'static str,
-        (operator, request): (&Peer<Operator>, Request<RequestBody>),
+        call: (&Peer<Operator>, Request<RequestBody>),
         handler: impl FnOnce(Arc<SealManager>, Q) -> F + Send + 'static,
     ) -> PendingResponse
     where
@@ -93,21 +96,45 @@ impl SealedService {
         F: Future<Output = Result<R, OperationError>> + Send + 'static,
     {
         let seals = Arc::clone(&self.seals);
+        self.run_recorded(name, call, |_, _, request| async move {
+            Ok(handler(seals, request).await?)
+        })
+    }
+
+    /// Runs a call, logs it, and keeps it for the audit trail. The call runs in a task of its own, so that a
+    /// caller that disconnects cannot leave an attempt unrecorded.
+    fn run_recorded<Q, R, F>(
+        &self,
+        name: &'static str,
+        (operator, request): (&Peer<Operator>, Request<RequestBody>),
+        handler: impl FnOnce(Operator, HeaderMap, Q) -> F + Send + 'static,
+    ) -> PendingResponse
+    where
+        Q: Message + Default + 'static,
+        R: Message + SecretFields + Serialize + 'static,
+        F: Future<Output = Result<R, Box<Refusal>>> + Send + 'static,
+    {
         let calls = Arc::clone(&self.calls);
         let operator = operator.clone();
-        with_message(request, move |_, request| async move {
-            let task = tokio::spawn(async move {
-                let result = async move { handler(seals, request?).await }.await;
-                log_outcome(name, &operator.identity, result.as_ref().err());
-                let response = result.as_ref().map(|response| serde_json::json!(response));
-                calls.add(name, operator, response.map_err(Clone::clone));
-                result
-            });
-            let result = task
-                .await
-                .map_err(|_| Status::internal("the call was interrupted"))?;
-            respond(result.map_err(|error| status(&error))?)
-        })
+        with_message(
+            request,
+            move |headers, request: Result<Q, OperationError>| async move {
+                let task = tokio::spawn(async move {
+                    let caller = operator.identity.clone();
+                    let result = async move { handler(caller, headers, request?).await }.await;
+
+                    let outcome = result.as_ref().map_err(|refusal| &refusal.error);
+                    log_outcome(name, &operator.identity, outcome.err());
+                    let response = outcome.map(|response| serde_json::json!(response));
+                    calls.add(name, operator, response.map_err(Clone::clone));
+                    result
+                });
+                let result = task
+                    .await
+                    .map_err(|_| Status::internal("the call was interrupted"))?;
+                respond(result.map_err(|refusal| error_status(&refusal.error, refusal.request_code))?)
+            },
+        )
     }
 }
 
@@ -121,7 +148,31 @@ impl Handler<Peer<Operator>> for SealedService {
             return with_message(request, move |_, _: Result<(), _>| ready(Err(denial)));
         }
 
+        let rebuilder = Arc::clone(&self.rebuilder);
         let response = match call {
+            Some("RebuildNode") => {
+                return self.run_recorded(
+                    "RebuildNode",
+                    (operator, request),
+                    |caller, headers, request| async move {
+                        rebuilder.rebuild_sealed(&caller, &headers, request).await
+                    },
+                );
+            }
+            Some("CheckApproval") => {
+                return self.run_recorded(
+                    "CheckApproval",
+                    (operator, request),
+                    move |caller, headers, request| {
+                        ready(rebuilder.check_approval_sealed(&caller, &headers, &request))
+                    },
+                );
+            }
+            Some("Approve") => {
+                return self.run_recorded("Approve", (operator, request), move |caller, _, request| {
+                    ready(rebuilder.approve_sealed(&caller, &request).map_err(Into::into))
+                });
+            }
             Some("Unseal") => return self.run("Unseal", (operator, request), unseal),
             Some("ExportSeals") => return self.run("ExportSeals", (operator, request), export_seals),
             Some("InstallSeals") => return self.run("InstallSeals", (operator, request), install_seals),
