@@ -7,3 +7,4 @@ mod every_revocation;
 mod failover_runbook;
 mod interrupted_operations;
 mod preparation;
+mod recover;
