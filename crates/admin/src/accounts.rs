@@ -87,6 +87,8 @@ impl AdminCall {
         request: v1::DeleteAccountRequest,
     ) -> Result<v1::DeleteAccountResponse, OperationError> {
         let id = parse_field("account_id", &request.account_id)?;
+        self.view().await?.state.check_not_deleted_elsewhere(id)?;
+
         let command = Command::DeleteAccount(id);
         let account = self.changed_account(&request, id, command).await?;
         Ok(v1::DeleteAccountResponse {

@@ -192,6 +192,7 @@ impl AdminCall {
                     consents: Vec::new(),
                     second_operator: None,
                     founders: Vec::new(),
+                    failback: None,
                 })
             }))
         };
@@ -256,6 +257,10 @@ impl AdminCall {
 }
 
 fn describe_motion(motion: &Motion) -> String {
+    if motion.failback.is_some() {
+        return format!("{}: {}", motion.operator, motion.reason);
+    }
+
     let lost: Vec<&str> = motion.lost.iter().map(RegionName::as_str).collect();
     let lost = if lost.is_empty() {
         String::new()

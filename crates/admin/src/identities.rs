@@ -52,6 +52,7 @@ pub(crate) fn account(state: &State, row: &Account) -> v1::Account {
         revision: row.revision,
         unacknowledged_by: unacknowledged_by(state, IdentityId::Account(row.id)),
         unprotected: row.opts_out_of_protection.then_some(true),
+        former_home_regions: row.former_homes.iter().map(ToString::to_string).collect(),
     }
 }
 

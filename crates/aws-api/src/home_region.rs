@@ -24,11 +24,7 @@ const PENDING_IDENTITIES_MAX: usize = 1_000;
 pub(crate) fn destination(state: &Arc<State>, call: &Call<IamOperation>) -> Option<RegionName> {
     let own = &call.context.region;
     let account = state.account(call.account())?;
-    let home = if state.has_lost_home(&account.home, account.revision) {
-        state.home_successor()?
-    } else {
-        &account.home
-    };
+    let home = state.manager_of_account(account.id)?;
     if home == own || !call.action.is_change() {
         return None;
     }

@@ -202,6 +202,9 @@ export interface Failback {
   Moved: number;
   Unfinished: number;
   Refused: { Key: string; Reason: string }[];
+  MovedAccounts: number;
+  UnfinishedAccounts: number;
+  AccountsProblem?: string;
 }
 
 interface Resolution {
@@ -292,7 +295,7 @@ export interface Reads {
   Council: [Nothing, Council];
   Losses: [Nothing, Losses];
   PreviewFailover: [FailoverPlan, Failover];
-  PreviewFailback: [{ Region: string }, FoundKeys];
+  PreviewFailback: [{ Region: string }, FoundKeys & { Accounts: number }];
   RolledBackChanges: [Nothing, { Keys: RolledBack[]; Count: number }];
   Disputes: [Nothing, { Disputes: Dispute[]; Count: number }];
   WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];

@@ -20,7 +20,7 @@
 //! | 12 | 0.4.0 | Continuous backup, KMIP objects, grants for encapsulation, replicas after a split brain |
 //! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
 //! | 14 | 0.6.0 | Merged revocations, management at a successor, protected grants and imports, retirement |
-//! | 15 | 0.7.0 | Merged cancellations, identified deactivations, parcels, a call for each question between regions |
+//! | 15 | 0.7.0 | Merged cancellations, identified deactivations, parcels, a call for each question, failback of accounts |
 //!
 //! A node serves two levels: [`FEATURE_LEVEL`], and the *floor*, which is the newest level of the previous release
 //! (`OLDEST_SERVED_LEVEL` in `kms-proto`). Below the floor, a node only replays its log and then raises its region.
@@ -223,3 +223,7 @@ pub const DECIDED_REVOCATIONS_LEVEL: u32 = 15;
 /// A multi-Region key, a KMIP object, an imported key, a key in an external key store and the protected key of a dismissed
 /// site can be recovered too.
 pub(crate) const WIDER_RECOVERY_LEVEL: u32 = 15;
+
+/// An account remembers its former homes, and a resolution can give it back to one. A dispute about the status of an
+/// identity travels with its record.
+pub const ACCOUNT_FAILBACK_LEVEL: u32 = 15;

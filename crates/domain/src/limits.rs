@@ -153,6 +153,12 @@ pub const ACCOUNTS_MAX: u64 = 10_000;
 /// Maximum number of account rows in a region. Deleted accounts keep their rows, so that ids are not reused.
 pub const ACCOUNT_ROWS_MAX: usize = 100_000;
 
+/// Accounts that one resolution gives back. A page of such resolutions must fit into a response.
+pub const ACCOUNTS_PER_FAILBACK_MAX: usize = 500;
+
+/// Former homes that an account remembers.
+pub const FORMER_HOMES_MAX: usize = COUNCIL_MEMBERS_MAX;
+
 /// Maximum length of an account's name, in characters.
 pub const ACCOUNT_NAME_CHARS_MAX: usize = 50;
 

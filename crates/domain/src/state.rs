@@ -9,6 +9,7 @@ mod backup;
 pub(crate) mod copies;
 mod council;
 mod disputes;
+mod failbacks;
 mod grant_index;
 mod homes;
 mod iam;

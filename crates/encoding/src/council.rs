@@ -2,7 +2,7 @@
 
 use kms_domain::model::command::{PledgeBallot, VoteForMotion};
 use kms_domain::model::council::{
-    BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
+    BallotId, BallotResponse, BallotRow, CouncilMember, Failback, Motion, Resolution, Vote, VotedFor,
 };
 use kms_proto::internal::state::v1 as pb;
 use pb::council_answer::{Answer, Pledged};
@@ -13,7 +13,8 @@ use super::wire::{Field, Wire, message_in_message, messages};
 messages! {
     CouncilMember => CouncilMember { region, incarnation, signing_public };
     BallotId => BallotId { round, region };
-    Motion => Motion { previous, members, reason, operator, time, consents, lost, order, second_operator, founders };
+    Motion => Motion { previous, members, reason, operator, time, consents, lost, order, second_operator, founders, failback };
+    Failback => Failback { from, to, accounts };
     VotedFor => VotedFor { ballot, motion };
     BallotRow => BallotRow { number, voted } renamed { promised => pledged };
     Vote => Vote { region, signature };

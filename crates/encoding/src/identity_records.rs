@@ -123,7 +123,7 @@ macro_rules! home_rows {
 every_home_row!(home_rows);
 
 messages! {
-    AccountRecord => AccountRecord { id, name, status, creation_date, revision, deactivations, opts_out_of_protection };
+    AccountRecord => AccountRecord { id, name, status, creation_date, revision, deactivations, opts_out_of_protection, former_homes, disputed_by };
 }
 
 impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
@@ -145,6 +145,7 @@ impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
             user: self.user.to_field(),
             creator: self.creator.to_field(),
             deactivations: self.deactivations.to_field(),
+            disputed_by: self.disputed_by.to_field(),
         }
     }
 
@@ -163,6 +164,7 @@ impl<M: CarriedMaterial> Wire for AccessKeyRecord<M> {
             user: Field::from_field(message.user, name)?,
             creator: Field::from_field(message.creator, name)?,
             deactivations: Field::from_field(message.deactivations, name)?,
+            disputed_by: Field::from_field(message.disputed_by, name)?,
         })
     }
 }

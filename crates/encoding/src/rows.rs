@@ -91,7 +91,7 @@ messages! {
     };
     UsedFor => UsedFor { request_sha256, material_id };
     KeyUsageRow => KeyUsageRow { key, operation, at, request_id };
-    Account => AccountRow { id, name, status, creation_date, home, revision, deactivations, disputes, opts_out_of_protection };
+    Account => AccountRow { id, name, status, creation_date, home, revision, deactivations, disputes, opts_out_of_protection, former_homes };
     IamResource => IamResourceRow {
         id, account, path, name, creation_date, home, revision, changed, deleted, description, tags, inline_policies,
         attached_policies, boundary, groups, trust, session_seconds_max, versions, default_version, last_version, provider,

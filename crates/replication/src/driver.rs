@@ -292,6 +292,11 @@ impl Handle {
             .is_some_and(|level| !is_below_floor(level))
     }
 
+    /// Whether a region responds, has adopted `resolution`, is not fenced, and has no identity left to ship here.
+    pub fn has_shipped_identities(&self, region: &RegionName, resolution: u64) -> bool {
+        self.shared.heartbeats.has_shipped_identities(region, resolution)
+    }
+
     /// Returns the last failure to ship one key. Refusals by the peer are recorded in the state instead.
     pub fn key_failure(&self, region: &RegionName, key: &KeyName) -> Option<Failure> {
         self.shared.board.failure_of(region, &RecordId::Key(*key))

@@ -359,8 +359,8 @@ fn guest_expiry(state: &State, issuer: &RegionName, session: &Session, now: Time
 }
 
 /// Whether other regions fully accept a session from `region`: it is the home of the role or user, or it was
-/// the home when the session started and has since been declared lost. A lost region could forge the times,
-/// so its sessions must expire within the maximum session duration after the loss.
+/// the home when the session started and has since been declared lost or given the account back. That region
+/// could forge the times, so its sessions must expire within the maximum session duration after the resolution.
 pub fn may_issue_session(state: &State, region: &RegionName, session: &Session) -> bool {
     let Some(row) = state.iam_resource(&session.of) else {
         return false;
@@ -372,6 +372,9 @@ pub fn may_issue_session(state: &State, region: &RegionName, session: &Session) 
     row.home == *region
         || state
             .taken_from(region, &row.home, row.revision)
+            .is_some_and(was_before)
+        || state
+            .last_session_before_failback(row.account, region)
             .is_some_and(was_before)
 }
 

@@ -1,4 +1,4 @@
-//! After a failover and a failback, IAM changes still work at the endpoint of the account's first home.
+//! After a failover, IAM changes work at the endpoint of the account's first home, before and after the failback.
 
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;
@@ -26,7 +26,7 @@ async fn start(test: &str) -> anyhow::Result<(TestCluster, AwsCredentials)> {
     Ok((cluster, signer))
 }
 
-async fn fail_over_and_back(cluster: &Cluster, signer: &AwsCredentials) -> anyhow::Result<()> {
+async fn fail_over_and_return(cluster: &Cluster, signer: &AwsCredentials) -> anyhow::Result<()> {
     let key = create_key(&mut any_kms(cluster, LOST)?, true).await?;
     replicate(cluster, LOST, SUCCESSOR, &key).await?;
     kill_and_promote(cluster)?;
@@ -45,14 +45,9 @@ async fn fail_over_and_back(cluster: &Cluster, signer: &AwsCredentials) -> anyho
 
     cluster.start_all()?;
     cluster.region_ready(LOST).await?;
-    until(
-        "the first home to catch up and get its key back",
-        SETTLED,
-        || async {
-            iam(cluster, LOST, &["GetUser", "UserName=marker"])?;
-            disaster(cluster, SUCCESSOR, &["failback", LOST, "--yes"]).map(drop)
-        },
-    )
+    until("the first home to catch up", SETTLED, || async {
+        iam(cluster, LOST, &["GetUser", "UserName=marker"]).map(drop)
+    })
     .await
 }
 
@@ -60,7 +55,7 @@ async fn fail_over_and_back(cluster: &Cluster, signer: &AwsCredentials) -> anyho
 #[ignore = "long tier"]
 async fn former_home_forwards_changes_and_shows_them_at_once() -> anyhow::Result<()> {
     let (cluster, signer) = start("iam_forwarding").await?;
-    fail_over_and_back(&cluster, &signer).await?;
+    fail_over_and_return(&cluster, &signer).await?;
     if run_python(&cluster, "iam_forwarding.py", &[LOST, SUCCESSOR], DONE_WITHIN)
         .await?
         .is_none()
@@ -94,7 +89,11 @@ async fn terraform_plans_and_applies_after_a_failback() -> anyhow::Result<()> {
         variables,
     )?;
     terraform.succeed(&["apply", "-auto-approve"])?;
-    fail_over_and_back(&cluster, &signer).await?;
+    fail_over_and_return(&cluster, &signer).await?;
+    until("the failback", SETTLED, || async {
+        disaster(&cluster, SUCCESSOR, &["failback", LOST, "--yes"])
+    })
+    .await?;
     terraform.assert_empty_plan()?;
     let changed = terraform.succeed(&["apply", "-auto-approve", "-var", r#"actions=["kms:Encrypt"]"#])?;
     assert!(changed.contains("0 added, 2 changed, 0 destroyed"), "{changed}");

@@ -151,8 +151,7 @@ rules! {
     CheckApproval: Operator, subjects::check_approval;
     CreateAccessKey: Operator, subjects::create_access_key;
     CreateSeal: Operator, subjects::create_seal;
-    DeleteAccount: Operator,
-        |call, state| subjects::in_account(state, &call.account_id, format!("Delete account {:?}.", call.account_id));
+    DeleteAccount: Operator, subjects::delete_account;
     DeleteProxyStore: Operator,
         |call, _| always(format!("Delete the proxy store {:?}.", call.store));
     DismissFromCouncil: Operator, subjects::dismiss_from_council;

@@ -28,6 +28,13 @@ pub(super) fn in_account(state: &State, account: &str, text: String) -> Subject 
     always(text)
 }
 
+pub(super) fn delete_account(request: &v1::DeleteAccountRequest, state: &State) -> Subject {
+    if let Ok(id) = request.account_id.parse() {
+        state.check_not_deleted_elsewhere(id)?;
+    }
+    always(format!("Delete account {:?}.", request.account_id))
+}
+
 pub(super) fn set_account_status(request: &v1::SetAccountStatusRequest, state: &State) -> Subject {
     if !request.enabled {
         return Ok(None);

@@ -1,5 +1,7 @@
 //! Failback: returns the primary roles that this region took over to their original region, using planned
-//! moves.
+//! moves, and then the accounts.
+
+mod accounts;
 
 use crate::call::AdminCall;
 use crate::council::region_name;
@@ -21,6 +23,9 @@ use tokio::time::{Instant, sleep};
 /// The most moves that one call starts.
 const KEYS_PER_CALL: usize = 500;
 
+/// The marker of the page after the last key. No key's name looks like it.
+const ACCOUNTS_MARKER: &str = "accounts";
+
 /// The most proposals in flight at once.
 const CONCURRENT_MOVES_MAX: usize = 64;
 
@@ -40,13 +45,14 @@ const PROGRESS_RECORDS_MIN: u64 = 500;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl AdminCall {
-    /// Moves one page of keys, and reports how many moved, are unfinished or were refused.
+    /// Moves one page of keys, and reports how many moved, are unfinished or were refused. The accounts are the last page.
     pub(crate) async fn give_back_keys(
         &self,
         request: v1::GiveBackKeysRequest,
     ) -> Result<v1::GiveBackKeysResponse, OperationError> {
         let region = region_name(&request.region)?;
-        let after = request.marker.as_deref().filter(|marker| !marker.is_empty());
+        let is_at_accounts = request.marker() == ACCOUNTS_MARKER;
+        let after = Some(request.marker()).filter(|marker| !marker.is_empty() && !is_at_accounts);
         let after: Option<KeyName> = after.map(|marker| parse_field("marker", marker)).transpose()?;
 
         let view = self.view_after_first_heartbeats().await?;
@@ -59,6 +65,9 @@ impl AdminCall {
             return Err(KmsError::IdentityConflict(text).into());
         }
 
+        if is_at_accounts {
+            return Box::pin(self.give_back_accounts(&region)).await;
+        }
         if after.is_none() && self.is_still_catching_up(&region).await {
             return Ok(v1::GiveBackKeysResponse {
                 next_marker: Some(String::new()),
@@ -69,14 +78,18 @@ impl AdminCall {
 
         let view = self.raft.view();
         let list_page = || -> Vec<KeyName> {
-            let keys = view.state.replicable_keys(after);
+            let keys = view.state.keys_inherited_from(&region, after);
             keys.filter(|key| came_from(&view.state, key, &region))
                 .map(|key| key.name)
                 .take(KEYS_PER_CALL)
                 .collect()
         };
         let keys = self.service.scan(&self.call, list_page).await?;
-        let next_marker = (keys.len() == KEYS_PER_CALL).then(|| keys.last().map(ToString::to_string));
+        let next_marker = if keys.len() == KEYS_PER_CALL {
+            keys.last().map(ToString::to_string)
+        } else {
+            (accounts::accounts_left(&view.state, &region) > 0).then(|| ACCOUNTS_MARKER.to_owned())
+        };
 
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
@@ -87,7 +100,7 @@ impl AdminCall {
 
         let view = self.await_moves(&awaited, &region).await;
         let mut response = v1::GiveBackKeysResponse {
-            next_marker: next_marker.flatten(),
+            next_marker,
             refused,
             ..Default::default()
         };
@@ -207,6 +220,15 @@ pub(crate) fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> b
     copy.is_some_and(|copy| copy.lost_home.as_ref() == Some(region))
         && !key.is_replica()
         && (state.is_active_primary(key) || is_moving(state, &key.name, region))
+}
+
+/// Whether a failback to `region` would move any key. A multi-Region key without a replica there would not.
+pub(crate) fn has_keys_of(state: &State, region: &RegionName) -> bool {
+    state.keys_inherited_from(region, None).any(|key| {
+        let mut copies = key.multi_region.iter();
+        let has_target = key.owner() == Some(region) || copies.any(|copy| copy.replicas.contains_key(region));
+        has_target && came_from(state, key, region)
+    })
 }
 
 /// Whether `region` has the keys that would move to it, and their handovers would not queue behind many other records.

@@ -248,6 +248,7 @@ impl AdminCall {
             consents: Vec::new(),
             second_operator: None,
             founders: Vec::new(),
+            failback: None,
         }))
     }
 

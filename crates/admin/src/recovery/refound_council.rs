@@ -221,6 +221,7 @@ impl AdminCall {
             consents: Vec::new(),
             second_operator: None,
             founders: plan.founders.clone(),
+            failback: None,
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::key_warnings;
 use crate::call::AdminCall;
 use crate::certificates::{expiries, personal_expiries};
+use crate::recovery::failback::has_keys_of;
 use kms_domain::State;
 use kms_domain::limits::LOG_TIME_LAG_MS_MAX;
 use kms_domain::model::identity::AccountStatus;
@@ -202,6 +203,8 @@ impl AdminCall {
                 .map(|since| milliseconds(since.elapsed())),
             primary_keys: None,
             home_accounts: None,
+            // Otherwise the keys decide, which `with_counts` examines.
+            awaits_failback: self.has_accounts_of(state, &peer.name).then_some(true),
         }
     }
 }
@@ -252,6 +255,8 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
         report.lag_ms = report
             .lag_ms
             .max(Some(oldest.map_or(0, |since| log_now.since_ms(since))));
+
+        report.awaits_failback = Some(report.awaits_failback() || has_keys_of(state, &peer.name));
 
         if report.problem.is_some() && !report.lost {
             let accounts = state

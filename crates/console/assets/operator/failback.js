@@ -20,7 +20,7 @@ import { completeStatus, watch } from "./status.js";
 
 const TITLE = "Failback";
 const SUBTITLE =
-  "Moves the primary keys back to a region that has returned. This is optional: it serves its keys as replicas too.";
+  "Moves the primary keys and accounts back to a region that has returned. This is optional: it serves its keys as replicas too.";
 
 /** @type {Page} */
 export async function failbackPage({ query, signal }) {
@@ -70,7 +70,7 @@ export async function failbackPage({ query, signal }) {
     step(
       2,
       "Move the primary keys back",
-      "Only keys move. Accounts, users and access keys keep their new home region.",
+      "Its accounts move with them, including their users, roles and access keys.",
       moves,
     ),
     step(

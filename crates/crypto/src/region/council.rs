@@ -39,6 +39,14 @@ pub fn motion_digest(cluster: &str, number: u64, motion: &Motion) -> [u8; 32] {
         .founders
         .iter()
         .fold(fields, |fields, region| fields.text("founder").region(region));
+    let fields = motion.failback.iter().fold(fields, |fields, failback| {
+        let fields = fields
+            .text("failback")
+            .region(&failback.from)
+            .region(&failback.to);
+        let accounts = failback.accounts.iter();
+        accounts.fold(fields, |fields, account| fields.text(&account.to_string()))
+    });
 
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest(&SHA256, fields.as_bytes()).as_ref());

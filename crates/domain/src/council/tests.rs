@@ -139,6 +139,7 @@ impl World {
             consents,
             second_operator: None,
             founders: Vec::new(),
+            failback: None,
         }
     }
 
@@ -321,6 +322,7 @@ fn incarnation_dismissed_while_lost_cannot_rejoin() {
             consents: Vec::new(),
             second_operator: None,
             founders: Vec::new(),
+            failback: None,
         };
         Row::Resolution(Arc::new(Resolution {
             number,

@@ -1,8 +1,8 @@
 //! Decides whether this region may vote for, consent to or adopt a resolution.
 
 use crate::feature_level::{ENDED_INCARNATIONS_LEVEL, READMISSION_LEVEL, RETIREMENT_LEVEL};
-use crate::limits::{COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
-use crate::model::council::{CouncilMember, Motion, Resolution};
+use crate::limits::{ACCOUNTS_PER_FAILBACK_MAX, COUNCIL_MEMBERS_MAX, REASON_CHARS_MAX};
+use crate::model::council::{CouncilMember, Failback, Motion, Resolution};
 use crate::rules::region::current_region;
 use crate::vocabulary::RegionName;
 use crate::{KmsError, State};
@@ -71,7 +71,9 @@ pub fn validate_motion(state: &State, motion: &Motion) -> Result<(), KmsError> {
         .first()
         .map_or(Ok(()), |successor| state.check_not_witness(successor))?;
     let before = state.council();
-    if motion.reforms_council() {
+    if let Some(failback) = &motion.failback {
+        check_failback(state, motion, failback)
+    } else if motion.reforms_council() {
         check_founding(state, before, motion)
     } else {
         check_losses(state, before, motion)
@@ -238,6 +240,39 @@ fn check_losses(state: &State, before: &[CouncilMember], motion: &Motion) -> Res
         return refuse("the failover order must list each member once, with the lost regions last".into());
     }
     Ok(())
+}
+
+/// Checks a proposal that gives accounts back.
+fn check_failback(state: &State, motion: &Motion, failback: &Failback) -> Result<(), KmsError> {
+    let Failback { from, to, accounts } = failback;
+    let decides_more = motion.members != state.council()
+        || !(motion.lost.is_empty() && motion.order.is_empty() && motion.founders.is_empty())
+        || motion.second_operator.is_some();
+    if decides_more {
+        return refuse("a resolution that gives accounts back cannot decide anything else".into());
+    }
+    if from == to || !state.is_member(from) || !state.is_member(to) {
+        return refuse("accounts can only be given from one member to another".into());
+    }
+    state.check_not_witness(to)?;
+    if !(1..=ACCOUNTS_PER_FAILBACK_MAX).contains(&accounts.len()) || !accounts.is_sorted_by(|a, b| a < b) {
+        return refuse(format!(
+            "a resolution must give back 1 to {ACCOUNTS_PER_FAILBACK_MAX} accounts, sorted and without duplicates"
+        ));
+    }
+
+    // Only the giver is certain to know of the return, and to have the accounts' newest records. It votes first.
+    if current_region(state)?.name != *from {
+        return Ok(());
+    }
+    if state.is_lost(to) {
+        return refuse(format!("{to} has not returned, so no account can move to it"));
+    }
+    let inherited: Vec<_> = state.accounts_to_give_back(to).collect();
+    match accounts.iter().find(|id| inherited.binary_search(id).is_err()) {
+        Some(id) => refuse(format!("{from} does not manage account {id} in place of {to}")),
+        None => Ok(()),
+    }
 }
 
 /// Checks that the first council includes every paired region. This prevents two councils, and prevents a few

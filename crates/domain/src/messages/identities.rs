@@ -2,6 +2,7 @@
 //! it again against the state at that point in the log.
 
 use crate::State;
+use crate::limits::FORMER_HOMES_MAX;
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, IdentityId};
 use crate::model::key::WrappedMaterial;
@@ -13,6 +14,7 @@ use crate::multi_region::addresses::address_problem;
 use crate::multi_region::identities::deactivations::DEACTIVATIONS_MAX;
 use crate::multi_region::identities::home_row::{ShipmentKind, check_row, refused, shipment_kind};
 use crate::multi_region::identities::interim::interim_row;
+use crate::multi_region::identities::late_records::{check_late_row, is_late_record};
 use crate::multi_region::peer_crypto::{Reseal, ResealError, SecretBinding};
 use crate::recovery::homes::check_report;
 use crate::state::RegionStatus;
@@ -195,6 +197,19 @@ pub(crate) fn check_identity_record<M>(
     }
     if shipment.record.deactivations().len() > DEACTIVATIONS_MAX {
         return Err(refused("the record lists too many deactivations"));
+    }
+    if matches!(&shipment.record, IdentityRecord::Account(record) if record.former_homes.len() > FORMER_HOMES_MAX)
+    {
+        return Err(refused("the record lists too many former homes"));
+    }
+
+    if is_late_record(state, shipment) {
+        let giver = &shipment.from;
+        return match &shipment.record {
+            IdentityRecord::Account(record) => check_late_row(state, &record.row(giver)),
+            IdentityRecord::AccessKey(record) => check_late_row(state, &record.with_secret(None).row(giver)),
+            IdentityRecord::IamResource(row) => check_late_row(state, &row.at_home(giver)),
+        };
     }
     if let Some(home) = &shipment.lost_home {
         return check_report(state, region, shipment, home);

@@ -3,9 +3,10 @@
 
 use super::AnyShipment;
 use crate::feature_level::{
-    CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL,
-    PARCELS_LEVEL,
+    ACCOUNT_FAILBACK_LEVEL, CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL,
+    IDENTIFIED_STATUS_LEVEL, PARCELS_LEVEL,
 };
+use crate::model::council::Motion;
 use crate::model::key::Key;
 use crate::model::lost_revocations::Revocation;
 use crate::model::multi_region::{IdentityRecord, ShipmentBody};
@@ -30,8 +31,13 @@ impl<M> AnyShipment<M> {
                 IdentityRecord::Account(record) => {
                     record.deactivations.clear();
                     record.opts_out_of_protection = false;
+                    record.former_homes.clear();
+                    record.disputed_by = None;
                 }
-                IdentityRecord::AccessKey(record) => record.deactivations.clear(),
+                IdentityRecord::AccessKey(record) => {
+                    record.deactivations.clear();
+                    record.disputed_by = None;
+                }
                 IdentityRecord::IamResource(row) => row.had_deny = false,
             },
             _ => {}
@@ -57,6 +63,14 @@ impl Command {
                 IdentityRecord::Account(record) if record.opts_out_of_protection => {
                     Some(DEFAULT_PROTECTION_LEVEL)
                 }
+                IdentityRecord::Account(record)
+                    if !record.former_homes.is_empty() || record.disputed_by.is_some() =>
+                {
+                    Some(ACCOUNT_FAILBACK_LEVEL)
+                }
+                IdentityRecord::AccessKey(record) if record.disputed_by.is_some() => {
+                    Some(ACCOUNT_FAILBACK_LEVEL)
+                }
                 IdentityRecord::IamResource(row) if row.had_deny => Some(IDENTIFIED_STATUS_LEVEL),
                 _ => None,
             },
@@ -65,6 +79,12 @@ impl Command {
                 Some(IDENTIFIED_STATUS_LEVEL)
             }
             Self::RewrapSecrets(rewrap) => rewrap.rows.iter().find_map(|row| level_of_row(&row.read)),
+            Self::VoteForMotion(vote) => level_of_motion(&vote.motion),
+            Self::AdoptResolution(resolution) => level_of_motion(&resolution.motion),
+            Self::JoinCouncil(join) => join
+                .resolutions
+                .iter()
+                .find_map(|resolution| level_of_motion(&resolution.motion)),
             Self::RecoverKey(recovery) => level_of_key(&recovery.key),
             _ => None,
         }
@@ -89,6 +109,9 @@ fn level_of_row(row: &Row) -> Option<u32> {
         Row::Account(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
             Some(IDENTIFIED_STATUS_LEVEL)
         }
+        Row::Account(row) if !row.former_homes.is_empty() => Some(ACCOUNT_FAILBACK_LEVEL),
+        Row::Resolution(row) => level_of_motion(&row.motion),
+        Row::Ballot(row) => level_of_motion(&row.voted.as_ref()?.motion),
         Row::IamResource(row) if row.had_deny => Some(IDENTIFIED_STATUS_LEVEL),
         Row::Tombstone(row) if !row.deleted_by.is_empty() => Some(CANCELLATIONS_LEVEL),
         Row::AccessKey(row) if !row.deactivations.is_empty() || !row.disputes.is_empty() => {
@@ -106,4 +129,8 @@ fn level_of_row(row: &Row) -> Option<u32> {
 fn level_of_key(key: &Key) -> Option<u32> {
     let link = key.link()?;
     (!link.scheduled_by.is_empty() || !link.cancelled.is_empty()).then_some(CANCELLATIONS_LEVEL)
+}
+
+fn level_of_motion(motion: &Motion) -> Option<u32> {
+    motion.failback.is_some().then_some(ACCOUNT_FAILBACK_LEVEL)
 }

@@ -1,7 +1,7 @@
 //! The stored types of the council: members, ballots, proposed resolutions and resolutions.
 //! [`crate::council`] has the rules.
 
-use crate::vocabulary::{Incarnation, RegionName, Timestamp};
+use crate::vocabulary::{AccountId, Incarnation, RegionName, Timestamp};
 
 /// A member of the council: one incarnation of a region.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +53,19 @@ pub struct Motion {
     /// The restored regions that re-form the council, sorted by name. Set only if most members were restored
     /// at once; the resolution then declares every member lost.
     pub founders: Vec<RegionName>,
+    /// The accounts that move back to a former home. Such a resolution decides nothing else.
+    pub failback: Option<Failback>,
+}
+
+/// The move of accounts, with their access keys and IAM resources, back to a region that lost them in a failover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failback {
+    /// The *giver*: their home until the resolution.
+    pub from: RegionName,
+    /// Their successor.
+    pub to: RegionName,
+    /// The accounts, sorted. They are listed so that all regions agree on them, however old their copies are.
+    pub accounts: Vec<AccountId>,
 }
 
 /// A region's most recent vote (the accepted proposal in Paxos).
@@ -173,7 +186,7 @@ impl Motion {
             self.time,
             &self.lost,
             &self.order,
-            (&self.second_operator, &self.founders),
+            (&self.second_operator, &self.founders, &self.failback),
         ) == (
             &other.previous,
             &other.members,
@@ -182,7 +195,7 @@ impl Motion {
             other.time,
             &other.lost,
             &other.order,
-            (&other.second_operator, &other.founders),
+            (&other.second_operator, &other.founders, &other.failback),
         )
     }
 

@@ -116,6 +116,17 @@ impl Edit {
 }
 
 impl Dispute {
+    /// The dispute of an account or an access key that `region` had enabled, with knowledge of the deactivation `cause`.
+    pub(crate) fn activation(region: RegionName, cause: Edit) -> Self {
+        Self {
+            setting: Setting::Status,
+            value: Some(Value::Text("active".to_owned())),
+            region,
+            edit: cause,
+            kind: DisputeKind::Waiting,
+        }
+    }
+
     /// Whether a call must also be allowed with the returned value.
     pub fn is_enforced(&self) -> bool {
         // Policies can test these even while they wait for review.

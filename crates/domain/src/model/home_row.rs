@@ -14,6 +14,8 @@ pub(crate) trait HasHome {
     fn home(&self) -> &RegionName;
     /// The account that the row belongs to, if any. The row must have the same home region as that account.
     fn account(&self) -> Option<AccountId>;
+    /// The account that the row is, or belongs to.
+    fn account_or_self(&self) -> AccountId;
     /// The revision, which increases with every change.
     fn revision(&self) -> u64;
     /// Returns the row with a new home region and revision.
@@ -36,6 +38,10 @@ macro_rules! homed {
 
                 fn account(&self) -> Option<AccountId> {
                     self.owner()
+                }
+
+                fn account_or_self(&self) -> AccountId {
+                    self.account_id()
                 }
 
                 fn revision(&self) -> u64 {

@@ -26,10 +26,12 @@ pub struct Account {
     pub revision: u64,
     /// The deactivations that the row has seen. While the account is disabled, the last one is the cause.
     pub deactivations: Vec<Edit>,
-    /// A lost region's activation that waits for a decision. Only the home region has it.
+    /// A lost region's activation that waits for a decision.
     pub disputes: Vec<Dispute>,
     /// Whether the account was created with the wish that no region protects it by default.
     pub opts_out_of_protection: bool,
+    /// The homes that lost the account in a failover and have not got it back, oldest first.
+    pub former_homes: Vec<RegionName>,
 }
 
 /// Whether an account's principals may make requests.
@@ -160,6 +162,10 @@ impl Account {
     pub(crate) const fn owner(&self) -> Option<AccountId> {
         None
     }
+
+    pub(crate) const fn account_id(&self) -> AccountId {
+        self.id
+    }
 }
 
 impl IamResource {
@@ -168,6 +174,10 @@ impl IamResource {
     pub(crate) const fn owner(&self) -> Option<AccountId> {
         Some(self.account)
     }
+
+    pub(crate) const fn account_id(&self) -> AccountId {
+        self.account
+    }
 }
 
 impl AccessKey {
@@ -175,5 +185,9 @@ impl AccessKey {
     #[allow(clippy::unnecessary_wraps, reason = "the `homed!` macro needs one signature")]
     pub(crate) fn owner(&self) -> Option<AccountId> {
         Some(self.principal.account())
+    }
+
+    pub(crate) fn account_id(&self) -> AccountId {
+        self.principal.account()
     }
 }

@@ -9,4 +9,5 @@ pub(crate) mod follow;
 pub(crate) mod home_row;
 mod iam;
 pub(crate) mod interim;
+pub(crate) mod late_records;
 pub(crate) mod legacy_users;

@@ -54,8 +54,7 @@ impl State {
                 .as_ref()
                 .is_none_or(|refusal| refusal.count < REFUSALS_AWAITED_MAX);
             self.home_row(id).is_some_and(|row| {
-                !self.has_lost_home(row.home(), row.revision())
-                    && (is_recent || row.revision() >= first_counter(1))
+                !self.awaits_home(row) && (is_recent || row.revision() >= first_counter(1))
             })
         };
         !self.seeks_primary_roles() && !due.any(is_awaited)

@@ -98,7 +98,7 @@ impl State {
         // them.
         let takes_first = status == RegionStatus::CatchingUpAsFounder;
         let is_awaited = |row: &&dyn HasHome| {
-            let is_lost = self.has_lost_home(row.home(), row.revision());
+            let is_lost = self.awaits_home(*row);
             is_lost && (takes_first || !self.needs_takeover_revision(*row))
         };
         let homes = self.home_rows().filter(is_awaited);
@@ -223,10 +223,23 @@ impl State {
         }
         // After the council was re-formed, identities of lost homes reach `peer` through the successor
         // region, which may not have received them yet. Count them until their new home has sent them here.
-        let is_awaited = |row: &&dyn HasHome| {
-            self.has_lost_home(row.home(), row.revision()) && self.successor_of(*row) != Some(peer)
-        };
+        let is_awaited = |row: &&dyn HasHome| self.awaits_home(*row) && self.successor_of(*row) != Some(peer);
         pending + self.home_rows().filter(is_awaited).count()
+    }
+
+    /// Whether this region is not fenced, and `peer` has acknowledged or repeatedly refused all its records and reports
+    /// of identities. A failback of accounts waits for that, first from their successor and then from their giver.
+    pub fn has_shipped_identities(&self, peer: &RegionName) -> bool {
+        let is_pending = |row: &Arc<OutboxRow>| {
+            let refused = row.refusal.as_ref().map_or(0, |refusal| refusal.count);
+            refused < REFUSALS_AWAITED_MAX && !waits_for_other_record(self, row)
+        };
+
+        self.check_fence().is_ok()
+            && !self
+                .outbox_after_keys(peer)
+                .take_while(|row| matches!(row.record, RecordId::Identity(_)))
+                .any(is_pending)
     }
 
     /// The keys whose copy came from a backup and has not been confirmed by another region.

@@ -32,10 +32,13 @@ impl State {
     }
 
     /// The identities that this region must take over. The leader does so once all other regions have
-    /// reported their copies.
+    /// reported their copies. Those of a failback wait for its giver instead, in [`State::homes_given_back`].
     pub fn homes_to_take(&self) -> Vec<IdentityId> {
-        let renewed = self.home_rows().filter(|row| self.needs_takeover_revision(*row));
-        renewed.map(|row| row.id()).collect()
+        self.home_rows()
+            .filter(|row| self.needs_takeover_revision(*row))
+            .filter(|row| self.unfinished_failback(row.account_or_self()).is_none())
+            .map(HasHome::id)
+            .collect()
     }
 }
 
@@ -47,17 +50,20 @@ pub(crate) fn queue_reports_to_successor(state: &State, changes: &mut Changes, r
     };
 
     let number = first_counter(resolution.number);
-    let is_lost = |home: &RegionName, revision: u64| {
-        let named = resolution.motion.lost.contains(home) && revision < number;
-        named || state.has_lost_home(home, revision)
+    let is_lost = |row: &dyn HasHome| {
+        let named = resolution.motion.lost.contains(row.home()) && row.revision() < number;
+        named || state.awaits_home(row)
     };
 
-    for row in state
-        .home_rows()
-        .filter(|row| is_lost(row.home(), row.revision()))
-    {
+    for row in state.home_rows().filter(|row| is_lost(*row)) {
+        // An account that was given back goes to its former home, unless that is lost now.
+        let successor = state
+            .standing_failback(row.account_or_self())
+            .map(|(_, failback)| &failback.to)
+            .filter(|region| !resolution.motion.lost.contains(region))
+            .unwrap_or(successor);
         let account = row.account().and_then(|id| state.account(id));
-        let account = account.filter(|account| !is_lost(&account.home, account.revision));
+        let account = account.filter(|account| !is_lost(&***account));
         let successor = account.map_or(successor, |account| &account.home);
         // A region that succeeds itself already has the newest version, unless it was restored.
         let is_renewed =
@@ -106,7 +112,7 @@ macro_rules! take_homes {
                 $(IdentityId::$kind(id) => {
                     let row = state.$rows.get(&id);
                     if let Some(row) = row.filter(|row| state.needs_takeover_revision(&***row)) {
-                        change_home_row(state, changes, $kind::clone(row).with_identified_status(state));
+                        change_home_row(state, changes, $kind::clone(row).taken_over(state));
                     }
                 })+
             }
@@ -133,7 +139,9 @@ pub(crate) fn check_report<M>(
     lost_home: &RegionName,
 ) -> Result<(), IdentityOutcome> {
     let record = &shipment.record;
-    let newest = state.newest_loss();
+    let account = record.account_or_self();
+    let failback = state.failbacks_of(account).next_back();
+    let newest = state.resolution(failback.map_or(0, |(number, _)| number).max(state.generation()));
     if newest.is_none_or(|newest| newest.motion.member(&shipment.from).is_none()) {
         return Err(refused(format!(
             "{} was not a council member when {lost_home} was declared lost",
@@ -148,7 +156,7 @@ pub(crate) fn check_report<M>(
     };
     let held = state.home_row(record.id());
     let is_misdirected = held.is_none() && successor != Some(&region.name);
-    if is_misdirected || !state.has_lost_home(lost_home, record.revision()) {
+    if is_misdirected || !state.has_left_home(account, lost_home, record.revision()) {
         return Err(refused(format!(
             "{} is not the successor of {lost_home}",
             region.name
@@ -168,7 +176,7 @@ fn check_failed_over<M>(
     held: Option<&dyn HasHome>,
     lost_home: &RegionName,
 ) -> Result<(), IdentityOutcome> {
-    let is_lost = |row: &dyn HasHome| state.has_lost_home(row.home(), row.revision());
+    let is_lost = |row: &dyn HasHome| state.awaits_home(row);
     // Wait until this region has taken the identity over. A version that another region inherited in an
     // earlier failover must arrive first.
     if held.is_some_and(is_lost) {
@@ -182,7 +190,7 @@ fn check_failed_over<M>(
     // Any other identity is changed only by its home.
     let came_from_there = |row: &dyn HasHome| {
         let is_here = *row.home() == region.name;
-        is_here && state.was_successor(&region.name, row.revision(), lost_home, record.revision())
+        is_here && state.was_successor(row, lost_home, record.revision())
     };
     if let Some(held) = held.filter(|held| !came_from_there(*held)) {
         return Err(refused(format!("its home region is {}", held.home())));

@@ -99,7 +99,12 @@ impl State {
 fn check_home(state: &State, id: IdentityId, row: &dyn HasHome, region: &Region) -> Result<(), KmsError> {
     let home = row.home();
     let successor = state.successor_of(row);
-    if state.has_lost_home(home, row.revision()) {
+    if state.awaits_home(row) {
+        if successor == Some(&region.name) && !state.has_lost_home(home, row.revision()) {
+            return Err(KmsError::IdentityConflict(format!(
+                "{home} is giving {id} back to this region, and has not confirmed that yet; try again"
+            )));
+        }
         if successor == Some(&region.name) {
             return Err(KmsError::IdentityConflict(format!(
                 "the home region of {id}, {home}, was lost, and failover to this region is still in \

@@ -4,7 +4,7 @@ use super::State;
 use crate::feature_level::USER_FAILOVER_LEVEL;
 use crate::model::home_row::HasHome;
 use crate::model::identity::IdentityId;
-use crate::vocabulary::{RegionName, first_counter};
+use crate::vocabulary::{AccountId, RegionName, first_counter};
 
 macro_rules! home_rows {
     ($($(#[$doc:meta])* $kind:ident($id:ident) $label:literal in $rows:ident;)+) => {
@@ -35,12 +35,28 @@ impl State {
         self.newest_loss()?.motion.order.first()
     }
 
-    /// The region that takes over this row after its home region was lost. A row follows its account if that
-    /// already has a new home region.
+    /// The region that takes over this row after its home region was lost or gave it back. A row follows its
+    /// account if that already has a new home region.
     pub(crate) fn successor_of(&self, row: &dyn HasHome) -> Option<&RegionName> {
         let account = row.account().and_then(|id| self.account(id));
-        let account = account.filter(|account| !self.has_lost_home(&account.home, account.revision));
-        account.map(|account| &account.home).or(self.home_successor())
+        if let Some(account) = account.filter(|account| !self.awaits_home(&***account)) {
+            return Some(&account.home);
+        }
+
+        match self.standing_failback(row.account_or_self()) {
+            Some((_, failback)) => Some(&failback.to),
+            None => self.home_successor(),
+        }
+    }
+
+    /// The region that may change an account now, or will once it has taken the account over.
+    pub fn manager_of_account(&self, id: AccountId) -> Option<&RegionName> {
+        let account = &**self.account(id)?;
+        if self.awaits_home(account) {
+            self.successor_of(account)
+        } else {
+            Some(&account.home)
+        }
     }
 
     /// Whether a resolution has declared `home` lost since a row got this revision.
@@ -49,26 +65,41 @@ impl State {
         newest.is_some_and(|number| revision < first_counter(*number))
     }
 
-    /// Whether `region` was first in the order of succession in any resolution from the loss of `home` up to
-    /// the generation of `revision`. The loss in question is the first one after the stored revision, `held`.
-    pub(crate) fn was_successor(
-        &self,
-        region: &RegionName,
-        revision: u64,
-        home: &RegionName,
-        held: u64,
-    ) -> bool {
-        let Some(loss) = self.loss(home) else {
+    /// Whether `home` was declared lost, or has given the account back, since a row of it got this revision.
+    pub(crate) fn has_left_home(&self, account: AccountId, home: &RegionName, revision: u64) -> bool {
+        self.has_lost_home(home, revision) || self.given_back_in(account, home, revision).is_some()
+    }
+
+    /// Whether a resolution has taken the row from the home that it names.
+    pub(crate) fn awaits_home(&self, row: &dyn HasHome) -> bool {
+        self.has_left_home(row.account_or_self(), row.home(), row.revision())
+    }
+
+    /// Whether a resolution has taken an identity from the home that this region's copy names.
+    pub fn is_changing_home(&self, id: IdentityId) -> bool {
+        self.home_row(id).is_some_and(|row| self.awaits_home(row))
+    }
+
+    /// Whether the home of `row` was a successor in any resolution from the one that took the identity from `home`, up
+    /// to the generation of `row`. The resolution in question is the first one after the stored revision, `held`.
+    pub(crate) fn was_successor(&self, row: &dyn HasHome, home: &RegionName, held: u64) -> bool {
+        let (account, region) = (row.account_or_self(), row.home());
+        let mut losses = self.loss(home).into_iter().flat_map(|loss| &loss.resolutions);
+        let lost = losses.find(|number| held < first_counter(**number)).copied();
+        let given = self.given_back_in(account, home, held);
+        let Some(first) = lost.into_iter().chain(given).min() else {
             return false;
         };
-        let mut ending = loss.resolutions.iter();
-        let first = ending.find(|number| held < first_counter(**number)).copied();
-        let newest = revision / first_counter(1);
-        let mut since = first.unwrap_or(u64::MAX)..=newest.min(self.generation());
-        since.any(|number| {
+
+        let newest = row.revision() / first_counter(1);
+        let has_inherited = (first..=newest.min(self.generation())).any(|number| {
             let resolution = self.resolution(number);
             resolution.is_some_and(|resolution| resolution.motion.order.first() == Some(region))
-        })
+        });
+        has_inherited
+            || self
+                .failbacks_of(account)
+                .any(|(number, failback)| (first..=newest).contains(&number) && failback.to == *region)
     }
 
     /// Whether this region must give the row a revision in the current generation. That is the case if it
@@ -78,7 +109,7 @@ impl State {
         let Some(own) = self.region().map(|region| &region.name) else {
             return false;
         };
-        if self.has_lost_home(row.home(), row.revision()) {
+        if self.awaits_home(row) {
             self.successor_of(row) == Some(own)
         } else {
             let is_older = row.home() == own && row.revision() < first_counter(self.generation());

@@ -2,6 +2,7 @@
 
 use super::backlog::BacklogIndex;
 use super::disputes::disputed_record;
+use super::failbacks::FailbackIndex;
 use super::grant_index::{GrantIndex, hash_principal, hash_terms};
 use super::key_lists::KeyLists;
 use super::kmip::KmipIndex;
@@ -39,6 +40,7 @@ pub(crate) struct Indexes {
     pub(crate) keys_per_account: OrdMap<AccountId, u64>,
     pub(crate) aliases_per_account: OrdMap<AccountId, u64>,
     pub(crate) tenures: TenureIndex,
+    pub(crate) failbacks: FailbackIndex,
     pub(crate) backlogs: BacklogIndex,
     pub(crate) parcels: ParcelIndex,
     /// Keys and IAM resources with open disputes.
@@ -129,6 +131,7 @@ impl Indexes {
 
     pub(crate) fn add_row(&mut self, row: &Row) {
         self.disputed.extend(disputed_record(row));
+        self.failbacks.insert(row);
         self.alias_checksums.toggle(row);
         for secret in row.wrapped() {
             *self
@@ -175,6 +178,7 @@ impl Indexes {
         if let Some(record) = disputed_record(row) {
             self.disputed.remove(&record);
         }
+        self.failbacks.remove(row);
         self.alias_checksums.toggle(row);
         for secret in row.wrapped() {
             decrement(&mut self.secrets_per_wrapping_key, &secret.wrapping_key);

@@ -8,7 +8,7 @@ use super::copies::is_known_to_hold;
 use super::{Gap, LossStatus, State};
 use crate::feature_level::RETIREMENT_LEVEL;
 use crate::model::council::{CouncilMember, Motion, Resolution};
-use crate::model::identity::AccountStatus;
+use crate::model::identity::{Account, AccountStatus};
 use crate::model::key::{Key, Material};
 use crate::model::multi_region::RecordId;
 use crate::model::rows::OutboxRow;
@@ -129,17 +129,22 @@ impl State {
     /// Counts the accounts whose home is `region`, except those that are failing over.
     pub fn accounts_managed_by(&self, region: &RegionName) -> usize {
         self.accounts()
-            .filter(|account| account.home == *region && account.status != AccountStatus::Deleted)
-            .filter(|account| !self.has_lost_home(&account.home, account.revision))
+            .filter(|account| account.status != AccountStatus::Deleted && self.needs_as_home(account, region))
             .count()
+    }
+
+    /// Whether `region` is the account's home or is getting it back, and no failover is changing that.
+    fn needs_as_home(&self, account: &Account, region: &RegionName) -> bool {
+        match self.unfinished_failback(account.id) {
+            Some((_, failback)) => failback.to == *region,
+            None => account.home == *region && !self.awaits_home(account),
+        }
     }
 
     /// Whether `region` is the home of an account or the primary of a key here, and no failover is changing
     /// that. A deleted account counts, because only its home tells a new site that its id is taken.
     pub fn relies_on(&self, region: &RegionName) -> bool {
-        let mut accounts = self.accounts().filter(|account| account.home == *region);
-        accounts.any(|account| !self.has_lost_home(&account.home, account.revision))
-            || self.follows_primary_in(region)
+        self.accounts().any(|account| self.needs_as_home(account, region)) || self.follows_primary_in(region)
     }
 
     /// The keys that failed over from `region` and were not given back, although it still has a copy.

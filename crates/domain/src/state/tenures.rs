@@ -8,7 +8,7 @@ use itertools::Itertools;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A key's owner, and the properties that decide whether its copy is an orphan. Few combinations occur.
+/// A key's owner and lost home, and the properties that decide whether its copy is an orphan. Few combinations occur.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Tenure {
     epoch: Epoch,
@@ -16,6 +16,7 @@ struct Tenure {
     offered: Option<Epoch>,
     is_unconfirmed: bool,
     owner: Option<RegionName>,
+    lost_home: Option<RegionName>,
 }
 
 impl Tenure {
@@ -26,6 +27,7 @@ impl Tenure {
             offered: copy.handover.as_ref().map(|handover| handover.epoch.clone()),
             is_unconfirmed: copy.unconfirmed,
             owner: key.owner().cloned(),
+            lost_home: copy.lost_home.clone(),
         })
     }
 
@@ -76,6 +78,18 @@ impl State {
     /// The number of copies here whose recorded primary is in `region`.
     pub fn primary_count_of(&self, region: &RegionName) -> usize {
         self.count_of_tenures(|tenure| tenure.epoch.region == *region)
+    }
+
+    /// The keys whose recorded primary is this region in place of `region`, by name from `after` (exclusive).
+    pub fn keys_inherited_from<'a>(
+        &'a self,
+        region: &'a RegionName,
+        after: Option<KeyName>,
+    ) -> impl Iterator<Item = &'a Arc<Key>> {
+        let own = self.region().map(|own| &own.name);
+        self.keys_of_tenures(after, move |tenure| {
+            tenure.lost_home.as_ref() == Some(region) && Some(&tenure.epoch.region) == own
+        })
     }
 
     /// The orphans among the protected keys of `owner`.

@@ -67,6 +67,8 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
                 revision,
                 deactivations: Vec::new(),
                 opts_out_of_protection: false,
+                former_homes: Vec::new(),
+                disputed_by: None,
             })
         },
     );
@@ -94,6 +96,7 @@ fn records() -> impl Strategy<Value = IdentityRecord<WrappedMaterial>> {
             user: None,
             creator: None,
             deactivations: Vec::new(),
+            disputed_by: None,
         })
     });
     let resource = (iam_resources(), revisions())

@@ -110,6 +110,8 @@ fn account_record(status: AccountStatus, revision: u64) -> IdentityRecord<Wrappe
         revision,
         deactivations: Vec::new(),
         opts_out_of_protection: false,
+        former_homes: Vec::new(),
+        disputed_by: None,
     })
 }
 
@@ -124,6 +126,7 @@ fn access_key_record(number: u8, status: AccessKeyStatus, revision: u64) -> Iden
         user: None,
         creator: None,
         deactivations: Vec::new(),
+        disputed_by: None,
     })
 }
 

@@ -165,6 +165,7 @@ fn reform_motion(region: &TestRegion) -> Motion {
         consents: Vec::new(),
         second_operator: Some("bob".into()),
         founders: names,
+        failback: None,
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod adversary;
 pub(crate) mod convergence;
 pub(crate) mod event_counts;
+mod failbacks;
 pub(crate) mod faults;
 mod grants;
 pub(crate) mod identities;

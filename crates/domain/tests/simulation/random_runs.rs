@@ -6,6 +6,7 @@ use super::harness::network::NetworkQuality;
 use super::harness::region::SimRegion;
 use super::harness::world::World;
 use super::seeds;
+use kms_domain::feature_level::ACCOUNT_FAILBACK_LEVEL;
 
 /// The lengths of a run, in steps. Some are short, because further steps can repair a stuck state and hide
 /// the bug.
@@ -82,6 +83,14 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
         (0..regions).for_each(|here| world.settle_rolled_back(here));
         world.converge();
         world.assert_converged();
+    }
+
+    // A successor at the floor does not remember the former home, and the council of a split brain is not modelled.
+    if !world.allows_split_brain {
+        world.give_back_all_accounts();
+        if levels.first >= ACCOUNT_FAILBACK_LEVEL {
+            world.assert_accounts_are_at_first_home();
+        }
     }
     world.assert_logs_replay();
     world

@@ -1,6 +1,7 @@
 //! Scenarios of failover, failback, abandonment and restore.
 
 pub(crate) mod abandoned_replicas;
+mod account_failback;
 pub(crate) mod failover;
 mod grants;
 pub(crate) mod kmip_objects;

@@ -89,7 +89,7 @@ sampled! {
     CreateAccessKey { id, principal, secret, user, creator }
     EndGrant { key, id }
     SetAccessKeyStatus { id, enabled }
-    AccountRecord { id, name, status, creation_date, revision, deactivations, opts_out_of_protection }
+    AccountRecord { id, name, status, creation_date, revision, deactivations, opts_out_of_protection, former_homes, disputed_by }
     IdentityReceipt { from, from_incarnation, id, revision, outcome }
     SharedRecord {
         stamp, spec, usage, origin, creation_date, current_material, rotation_automatic,
@@ -201,6 +201,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
             user: source.draw(),
             creator: source.draw(),
             deactivations: source.draw(),
+            disputed_by: source.draw(),
         }
     }
 }

@@ -8,7 +8,7 @@ use kms_domain::model::adoption::{
 };
 use kms_domain::model::backup::WaitingMaterial;
 use kms_domain::model::council::{
-    BallotId, BallotResponse, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor,
+    BallotId, BallotResponse, BallotRow, CouncilMember, Failback, Motion, Resolution, Vote, VotedFor,
 };
 use kms_domain::model::endpoints::PublishedEndpoints;
 use kms_domain::model::error::StateProblem;
@@ -93,7 +93,7 @@ sampled! {
     }
     UsedFor { request_sha256, material_id }
     KeyUsageRow { key, operation, at, request_id }
-    Account { id, name, status, creation_date, home, revision, deactivations, disputes, opts_out_of_protection }
+    Account { id, name, status, creation_date, home, revision, deactivations, disputes, opts_out_of_protection, former_homes }
     AccessKey { id, principal, status, creation_date, home, revision, secret, user, creator, deactivations, disputes }
     Creator { principal, access_key }
     IamResource {
@@ -116,7 +116,8 @@ sampled! {
     Refusal { reason, count, retry_after }
     CouncilMember { region, incarnation, signing_public }
     BallotId { round, region }
-    Motion { previous, members, reason, operator, time, lost, order, consents, second_operator, founders }
+    Motion { previous, members, reason, operator, time, lost, order, consents, second_operator, founders, failback }
+    Failback { from, to, accounts }
     VotedFor { ballot, motion }
     BallotRow { number, promised, voted }
     Vote { region, signature }

@@ -79,6 +79,8 @@ pub struct HeartbeatResponse {
     pub has_former_blocks: bool,
     /// How many parcels it holds for this region.
     pub held_parcels: u64,
+    /// See [`State::has_shipped_identities`].
+    pub has_shipped_identities: bool,
 }
 
 impl HeartbeatResponse {
@@ -121,6 +123,16 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
+    /// Whether the last heartbeat shows that `region` has adopted a resolution, and has no identity left to ship here.
+    pub(crate) fn has_shipped_identities(&self, region: &RegionName, resolution: u64) -> bool {
+        self.of(region)
+            .filter(|heartbeat| heartbeat.problem.is_none())
+            .and_then(|heartbeat| heartbeat.response)
+            .is_some_and(|response| {
+                response.newest_resolution >= resolution && response.has_shipped_identities
+            })
+    }
+
     pub(crate) fn of(&self, region: &RegionName) -> Option<PeerHeartbeat> {
         let regions = self.regions.lock().unwrap_or_else(PoisonError::into_inner);
         regions.get(region).map(|known| PeerHeartbeat {
@@ -481,6 +493,7 @@ fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatRes
         pending_records: response.pending_records(),
         has_former_blocks: response.has_former_blocks,
         held_parcels: response.held_parcels,
+        has_shipped_identities: response.has_shipped_identities,
     }
 }
 

@@ -24,8 +24,8 @@ use crate::key_name::{decode_key_name, encode_key_name};
 use crate::key_ring::KeyRing;
 use crate::recovery::inventory::scan;
 
-/// Maximum resolutions per response. The largest resolution, with 33 members, is under 8 KiB.
-const RESOLUTIONS_MAX: usize = 100;
+/// Maximum resolutions per response. The largest resolution, with 33 members and a failback, is under 16 KiB.
+const RESOLUTIONS_MAX: usize = 50;
 
 /// Maximum key copies per survey response. Each takes about 70 bytes.
 const SURVEYED_COPIES_MAX: usize = 10_000;

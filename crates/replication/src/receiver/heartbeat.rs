@@ -117,6 +117,7 @@ impl Receiver {
                 .map(|newest| newest.digest.to_vec())
                 .unwrap_or_default(),
             pending_records: Some(state.pending_record_count(&peer.name) as u64),
+            has_shipped_identities: state.has_shipped_identities(&peer.name),
             held_parcels: state.held_parcel_size(&peer.name).0 as u64,
             oldest_queued: exchange
                 .and_then(|_| state.queued_changes(&peer.name, 0).next())

@@ -1,6 +1,6 @@
 //! The leader's failover task. After a region is lost, it claims that region's primary roles in batches,
 //! resumes changes that the loss was blocking, and takes over its identities. It also records the region's
-//! return.
+//! return, and takes the accounts that another region gives back.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -101,6 +101,7 @@ struct Failover {
     orphan_scan: Option<Scan>,
     key_scan: Option<Scan>,
     identity_scan: Option<Scan>,
+    failback_scan: Option<Scan>,
     /// Since when this task has seen no lost region.
     complete_since: Option<Instant>,
 }
@@ -208,9 +209,37 @@ impl Failover {
             return;
         }
 
-        let succeeded = take_homes(shared, state).await;
+        let succeeded = take_homes(shared, state, &state.homes_to_take()).await;
         if succeeded {
             self.identity_scan = Some(Scan::finished_now(generation));
+        }
+    }
+
+    /// Takes the accounts that the council has given back to this region, once their giver has shipped its last changes.
+    async fn complete_failbacks(&mut self, shared: &Shared, state: &State, interval: Duration) {
+        let newest = state.newest_resolution().map_or(0, |newest| newest.number);
+        let is_scan_due = self
+            .failback_scan
+            .is_none_or(|scan| scan.is_outdated(newest, interval));
+        if !is_scan_due || state.check_fence().is_err() {
+            return;
+        }
+
+        let mut is_complete = true;
+        let resolutions: Vec<_> = state.failbacks_to_complete().collect();
+        for resolution in resolutions {
+            let is_ready = state
+                .awaited_giver(resolution)
+                .is_none_or(|giver| shared.heartbeats.has_shipped_identities(giver, resolution.number));
+
+            // The state is read after the heartbeat, so that it has every record that the giver has shipped.
+            is_complete &= is_ready && {
+                let state = shared.region.state();
+                take_homes(shared, &state, &state.homes_given_back(resolution)).await
+            };
+        }
+        if is_complete {
+            self.failback_scan = Some(Scan::finished_now(newest));
         }
     }
 }
@@ -240,6 +269,7 @@ pub(crate) async fn run_failover_tasks(shared: Arc<Shared>, cancel: Cancellation
         let interval = failover.scan_interval(&state);
         failover.settle_keys(&shared, &state, interval).await;
         failover.inherit_identities(&shared, &state, interval).await;
+        failover.complete_failbacks(&shared, &state, interval).await;
     }
 }
 
@@ -268,15 +298,14 @@ fn all_have_reported(shared: &Shared, state: &State) -> bool {
     })
 }
 
-/// Makes this region the home of the identities that it inherits. Returns whether all commands succeeded.
-async fn take_homes(shared: &Shared, state: &State) -> bool {
+/// Makes this region the home of identities that it inherits. Returns whether all commands succeeded.
+async fn take_homes(shared: &Shared, state: &State, identities: &[IdentityId]) -> bool {
     let command = |identities: &[IdentityId]| {
         Command::TakeHomes(TakeHomes {
             resolution: state.generation(),
             identities: identities.to_vec(),
         })
     };
-    let identities = state.homes_to_take();
     let commands = identities.chunks(KEYS_PER_SETTLEMENT_MAX).map(command);
     propose_all(shared, commands.collect()).await
 }

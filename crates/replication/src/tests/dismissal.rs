@@ -60,6 +60,7 @@ impl Council {
             consents: Vec::new(),
             second_operator: None,
             founders: Vec::new(),
+            failback: None,
         };
         edit(&mut motion);
 

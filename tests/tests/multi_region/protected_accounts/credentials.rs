@@ -8,6 +8,7 @@ use kms_harness::failover::{LOST, SUCCESSOR};
 use kms_harness::names::NodeName;
 use kms_harness::test_cluster::append_config;
 use kms_harness::wait::until;
+use kms_proto::admin::v1::RegionStatusRequest;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -33,6 +34,15 @@ impl Sites {
         self.create_key(OWNER, ALIAS, json!({})).await?;
         self.expect(STAND_IN, "Encrypt", encrypt(ALIAS), "CiphertextBlob")
             .await
+    }
+
+    /// Whether the successor reports that it manages anything of the lost site.
+    async fn awaits_failback(&self) -> anyhow::Result<Option<bool>> {
+        let mut admin = self.cluster.admin(&NodeName::new(SUCCESSOR, 1))?;
+        let status = admin.region_status(RegionStatusRequest {}).await?.into_inner();
+        let peers = status.health.context("no health")?.peers;
+        let lost = peers.iter().find(|peer| peer.region == LOST);
+        Ok(lost.context("no such peer")?.awaits_failback)
     }
 
     /// Waits until the successor has `count` access keys, and `home` is the home region of them all.
@@ -87,6 +97,54 @@ async fn call_that_spans_a_failover_fails_only_if_revoked() -> anyhow::Result<()
         assert!(response["__type"].is_null(), "{operation}: {response}");
     }
     assert_eq!(revoked.finish().await?["__type"], "UnrecognizedClientException");
+    sites.cluster.passed();
+    Ok(())
+}
+
+/// The successor's access keys, revocations and sessions must all outlast the move, and the failback must free the
+/// region's own site from depending on the successor.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failback_returns_the_accounts_of_a_site_that_has_returned() -> anyhow::Result<()> {
+    const OTHER: &str = "444455556666";
+    let sites = Sites::start("accounts_return").await?;
+    let leaver = signer(new_user(&sites.cluster, LOST, "leaver")?);
+    sites.kmsctl(&format!("-c {SUCCESSOR} accounts create {OTHER} --name other"))?;
+    sites.await_access_keys(2, LOST).await?;
+
+    sites.fail_over().await?;
+    sites.await_access_keys(2, SUCCESSOR).await?;
+    let joiner = signer(new_user(&sites.cluster, SUCCESSOR, "joiner")?);
+    let session = sites.start_session(PARTNER).await?;
+    let disable = |caller: &Credentials| format!("access-keys disable {}", caller.access_key_id());
+    sites.kmsctl(&format!("-c {SUCCESSOR} {}", disable(&leaver)))?;
+
+    sites.cluster.bring_up_region(LOST).await?;
+    assert_eq!(sites.awaits_failback().await?, Some(true));
+    let give_back = format!("-c {SUCCESSOR} disaster give-back {LOST} --yes");
+    sites
+        .prints(&give_back, &format!("1 account moved to {LOST}"))
+        .await?;
+    assert_eq!(sites.awaits_failback().await?, Some(false));
+    assert!(!sites.kmsctl(&give_back)?.contains("account"));
+    sites.await_access_keys(3, LOST).await?;
+
+    // The other account is still the successor's, and kmsctl finds that site.
+    let deleted = kmsctl_json(&sites.cluster, LOST, &["accounts", "delete", OTHER, "--yes"])?;
+    assert_eq!(deleted["Account"]["HomeRegion"], SUCCESSOR);
+    assert_eq!(deleted["Account"]["Status"], "Deleted");
+
+    sites.kill(SUCCESSOR)?;
+    let owner = sites.client(OWNER)?;
+    let is_rejected = async |caller: &Credentials| {
+        let response = owner.kms(caller, "ListKeys", &json!({})).await?;
+        anyhow::Ok(response["__type"] == "UnrecognizedClientException")
+    };
+    assert!(is_rejected(&leaver).await?);
+    assert!(!is_rejected(&joiner).await?);
+    assert!(!is_rejected(&session).await?);
+
+    sites.kmsctl(&format!("-c {LOST} {}", disable(&joiner)))?;
+    assert!(is_rejected(&joiner).await?);
     sites.cluster.passed();
     Ok(())
 }

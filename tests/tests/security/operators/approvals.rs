@@ -2,7 +2,7 @@
 
 use super::{US, find_record};
 use anyhow::Context;
-use kms_harness::calls::{SETTLED, kmsctl_json};
+use kms_harness::calls::{SETTLED, any_kms, create_key, kmsctl_json};
 use kms_harness::cluster::{ACCOUNT, Cluster};
 use kms_harness::faults::move_clock;
 use kms_harness::names::NodeName;
@@ -65,10 +65,14 @@ async fn change_to_an_identity_reaches_its_home_with_one_approval() -> anyhow::R
     alice.run(&disable)?;
     assert_eq!(status_at_home()?, "Inactive");
 
-    // The home does not know which keys the account has in the selected region.
+    // The home does not know which keys the account has in the selected region, so that region checks first.
+    create_key(&mut any_kms(&cluster, EU)?, false).await?;
     let deletion = alice.kmsctl(&format!("-c {EU} accounts delete {ACCOUNT} --yes"))?;
     let refusal = String::from_utf8(deletion.stderr)?;
-    assert!(!deletion.status.success() && refusal.contains(US), "{refusal}");
+    assert!(
+        !deletion.status.success() && refusal.contains("keys: 1"),
+        "{refusal}"
+    );
 
     // Only the home asks for an approval, because another region's would be worthless there.
     opt_in(&cluster, US).await?;

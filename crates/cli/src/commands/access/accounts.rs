@@ -203,9 +203,7 @@ async fn delete(session: &Session, account_id: &str, yes: bool) -> Result<(), Fa
     let request = DeleteAccountRequest {
         account_id: account_id.to_owned(),
     };
-
-    // A region looks only for its own keys, so another must not make this change for the selected one.
-    let response = session.admin_here(TIMEOUT)?.call(request).await?;
+    let response = session.admin(TIMEOUT)?.call(request).await?;
     show(session, response.account)
 }
 
@@ -256,6 +254,7 @@ mod tests {
             home_region: "us-east-1".to_owned(),
             revision: 3,
             unprotected: None,
+            former_home_regions: Vec::new(),
             unacknowledged_by: vec![
                 UnacknowledgedRegion {
                     region: "ap-southeast-1".to_owned(),

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use kms_proto::admin::v1::{
     AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
-    ListBlocksRequest, ListKmipObjectsRequest, ListWrappingKeysRequest, SearchAuditTrailRequest,
+    ListBlocksRequest, ListKmipObjectsRequest, ListWrappingKeysRequest, RegionStatusRequest,
+    SearchAuditTrailRequest,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -114,7 +115,9 @@ impl Read {
             Self::PreviewFailover(plan) => message::of(&failover::promote(session, plan.dry_run()).await?),
             Self::PreviewFailback { region } => {
                 let would_move = |key: &KeyReplication| key.taken_over_from.as_ref() == Some(&region);
-                Box::pin(find_keys(session, would_move)).await?
+                let mut preview = Box::pin(find_keys(session, would_move)).await?;
+                preview["Accounts"] = json!(Box::pin(count_accounts_from(session, &region)).await?);
+                preview
             }
             Self::Readiness { regions, to_context } => {
                 Box::pin(regions.report(session, session.context_name()?, &to_context)).await?
@@ -166,6 +169,30 @@ impl Read {
 fn needs_attention(key: &KeyReplication) -> bool {
     let mut peers = key.peers.iter();
     key.rotation_pending || peers.any(|peer| peer.dirty_since.is_some() || peer.last_failure.is_some())
+}
+
+/// Counts the accounts that the selected region manages in place of `former_home`.
+async fn count_accounts_from(session: &Session, former_home: &str) -> Result<usize, Failure> {
+    let connection = session.admin(TIMEOUT)?;
+    let own = connection.call(RegionStatusRequest::default()).await?.region;
+
+    let (mut found, mut marker) = (0, None);
+    loop {
+        let page = connection
+            .call(ListAccountsRequest { limit: None, marker })
+            .await?;
+        found += page
+            .accounts
+            .iter()
+            .filter(|account| account.home_region == own)
+            .filter(|account| account.former_home_regions.iter().any(|home| home == former_home))
+            .count();
+
+        marker = page.next_marker;
+        if marker.is_none() {
+            return Ok(found);
+        }
+    }
 }
 
 /// Returns the backlog for each peer, and the multi-Region keys that satisfy `is_wanted`.

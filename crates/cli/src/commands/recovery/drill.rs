@@ -12,7 +12,7 @@ use kms_proto::kms::v1::{
 use kms_text::count;
 use serde_json::{Value, json};
 
-use super::failback::give_back;
+use super::failback::{check_accounts_arrived, give_back};
 use super::failover::{PROMOTION_TIMEOUT, fail_over};
 use crate::commands::multi_region::replication::with_refusals;
 use crate::commands::multi_region::wait::{describe, until};
@@ -59,10 +59,10 @@ pub(crate) struct Drill {
     /// Region to treat as lost
     #[arg(long, value_name = "REGION")]
     lost: String,
-    /// Preferred successor region for the keys; it also becomes the home of the lost region's accounts
+    /// Preferred successor region for the keys; it also takes over the lost region's accounts
     #[arg(long, value_name = "REGION")]
     to: String,
-    /// Proceed even if the --lost region is the home of accounts; they move to --to permanently
+    /// Proceed even if the --lost region is the home of accounts; --to manages them during the drill
     #[arg(long)]
     move_accounts: bool,
     /// Do not ask for confirmation
@@ -134,7 +134,7 @@ impl DrillRun<'_> {
             let page = self.admin.call(page_request).await?;
             if let Some(account) = page.accounts.iter().find(|account| account.home_region == *lost) {
                 return Err(Failure::Usage(format!(
-                    "the drill would permanently move the home of account {} from {lost} to {to}: add \
+                    "the drill would move the home of account {} from {lost} to {to} and back: add \
                      --move-accounts, or choose another region",
                     account.account_id
                 )));
@@ -233,8 +233,9 @@ impl DrillRun<'_> {
             let give_back_all = async || {
                 let outcome = give_back(&admin, lost).await?;
                 given_back += outcome.moving;
+                left = None;
+                check_accounts_arrived(&outcome, lost)?;
                 if outcome.unfinished > 0 {
-                    left = None;
                     return Err(Failure::NotYet(format!(
                         "{lost} has neither accepted nor declined {}",
                         count(outcome.unfinished, "key")

@@ -76,8 +76,8 @@ pub(crate) struct Discard {
 /// Arguments of `kmsctl disaster give-back`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Run this in each region that took over keys. Accounts keep their new home region. Exits with status 5 if
-some keys cannot move, and with status 6 if some moves have not finished; the command is safe to repeat.
+Run this in each region that took over keys or accounts. Exits with status 5 if some keys cannot move, and
+with status 6 if some moves have not finished; the command is safe to repeat.
 
 Example:
   kmsctl -c eu-west-1 disaster failback us-east-1")]
@@ -294,7 +294,9 @@ impl Settle {
 
 /// Describes what a failback does, for the operator to confirm.
 pub(crate) fn give_back_warning(region: &str) -> String {
-    format!("The primary keys that this region took over from {region} will move back to it.")
+    format!(
+        "The primary keys and the accounts that this region took over from {region} will move back to it."
+    )
 }
 
 /// Fails back to `region`, without asking for confirmation.
@@ -303,21 +305,34 @@ pub(crate) async fn fail_back(session: &Session, region: &str) -> Result<GiveBac
 }
 
 impl GiveBack {
-    /// Moves back all primary keys that were taken over from the region. Fails unless all have moved.
+    /// Moves back all primary keys and accounts that were taken over from the region. Fails unless all have moved.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let region = &self.region;
         confirm(&give_back_warning(region), self.yes)?;
         let outcome = fail_back(session, region).await?;
         let value = message::of(&outcome);
         output::print(session.format(), &value, || {
+            let mut lines = Vec::new();
+            if outcome.moved_accounts > 0 {
+                lines.push(format!(
+                    "{} moved to {region}",
+                    count(outcome.moved_accounts, "account")
+                ));
+            }
+            if let (Some(problem), 0) = (&outcome.accounts_problem, outcome.unfinished_accounts) {
+                lines.push(format!("The accounts stay here, because {problem}"));
+            }
+
             let done = format!("{} moved to {region}", count(outcome.moved(), "key"));
-            match pages::rows(&value, "Refused") {
+            lines.push(match pages::rows(&value, "Refused") {
                 [] => done,
                 refused => format!("{done}; not moved:\n\n{}", output::list(refused, REFUSED)),
-            }
+            });
+            lines.join("\n")
         })?;
         disputes::mention_open(session).await;
 
+        check_accounts_arrived(&outcome, region)?;
         match (outcome.unfinished, outcome.refused.len()) {
             (0, 0) => Ok(()),
             (0, staying) => Err(Failure::PartlyDone(format!(
@@ -332,7 +347,19 @@ impl GiveBack {
     }
 }
 
-/// Requests the failback of all keys, page by page, and returns the totals of the responses. Stops early if the
+/// Fails if repeating the failback can still move accounts.
+pub(crate) fn check_accounts_arrived(outcome: &GiveBackKeysResponse, region: &str) -> Result<(), Failure> {
+    if outcome.unfinished_accounts == 0 {
+        return Ok(());
+    }
+    Err(Failure::NotYet(format!(
+        "{region} does not manage {} yet ({}): repeat the command",
+        count(outcome.unfinished_accounts, "account"),
+        outcome.accounts_problem()
+    )))
+}
+
+/// Requests the failback of all keys and accounts, page by page, and returns the totals of the responses. Stops early if the
 /// region answers none of the moves that a page has started, because a key cannot change while it moves.
 pub(crate) async fn give_back(
     connection: &Connection,
@@ -355,6 +382,9 @@ pub(crate) async fn give_back(
         sum.unfinished += page.unfinished;
         sum.declined += page.declined;
         sum.refused.extend(page.refused);
+        sum.moved_accounts += page.moved_accounts;
+        sum.unfinished_accounts += page.unfinished_accounts;
+        sum.accounts_problem = page.accounts_problem;
 
         let Some(marker) = page.next_marker.filter(|_| !has_stalled) else {
             return Ok(sum);

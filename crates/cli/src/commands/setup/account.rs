@@ -101,12 +101,14 @@ pub(super) async fn compare(
     };
 
     let home = &account.home_region;
-    if !topology.declares_home_region() || home.as_str() == topology.home_region() {
+
+    // After a failover the topology is still right, because the failback returns the account.
+    let mut homes = account.former_home_regions.iter().chain([home]);
+    if !topology.declares_home_region() || homes.any(|home| home == topology.home_region()) {
         return Ok(None);
     }
     Ok(Some(Difference::manual(format!(
-        "account {id} has its home in {home}, and apply does not move it. Set home_region = \"{home}\" or, after a \
-         failover, see `kmsctl disaster give-back --help`."
+        "account {id} has its home in {home}, and apply does not move it. Set home_region = \"{home}\"."
     ))))
 }
 

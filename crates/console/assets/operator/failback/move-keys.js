@@ -1,5 +1,5 @@
-// The step of a failback that moves the primary keys back, with a dry run for each region that took keys
-// over.
+// The step of a failback that moves the primary keys and the accounts back, with a dry run for each region that
+// took them over.
 
 /** @import { Failback, KeyReplication, Region, Status } from "../../../types/operator.js" */
 /** @import { Column } from "../../shared/table.js" */
@@ -53,10 +53,10 @@ function holderView(holder, target) {
     await preview.reload();
   };
   const preview = load(async () => {
-    const { Keys, Count, Truncated } = await read(holder, "PreviewFailback", { Region: target });
-    if (Count === 0 && !Truncated)
+    const { Keys, Count, Truncated, Accounts } = await read(holder, "PreviewFailback", { Region: target });
+    if (Count === 0 && !Truncated && Accounts === 0)
       return h("div", { class: "row" }, heading(), badge("No keys left to move", "ok"));
-    const summary = `Dry run: ${Truncated ? "at least " : ""}${count(Count, "key")} would move to ${target}`;
+    const summary = `Dry run: ${Truncated ? "at least " : ""}${keysAndAccounts(Count, Accounts)} would move to ${target}`;
     return [
       h(
         "div",
@@ -83,8 +83,8 @@ function holderView(holder, target) {
  * @param {string} holder
  * @param {string} target
  */
-function outcomeView({ Moved, Unfinished, Refused }, holder, target) {
-  const isComplete = Unfinished === 0 && Refused.length === 0;
+function outcomeView({ Moved, Unfinished, Refused, MovedAccounts, UnfinishedAccounts, AccountsProblem }, holder, target) {
+  const isComplete = Unfinished === 0 && Refused.length === 0 && !AccountsProblem;
   const title = `${count(Moved, "key")} moved to ${target}`;
   return [
     notice(
@@ -96,10 +96,21 @@ function outcomeView({ Moved, Unfinished, Refused }, holder, target) {
           {},
           `${target} has neither accepted nor declined ${count(Unfinished, "key")} yet. Repeat this step.`,
         ),
+      MovedAccounts > 0 && h("p", {}, `${target} manages ${count(MovedAccounts, "account")} again.`),
+      AccountsProblem &&
+        h("p", {}, `${target} does not manage its accounts yet: ${AccountsProblem}.`, UnfinishedAccounts > 0 && " Repeat this step."),
       Refused.length > 0 &&
         h("p", {}, `The keys below stay in ${holder}. Fix the causes, and repeat this step.`),
     ),
     Refused.length > 0 &&
       table({ label: `Keys that stay in ${holder}`, columns: REFUSAL_COLUMNS, rows: Refused }),
   ];
+}
+
+/**
+ * @param {number} keys
+ * @param {number} accounts
+ */
+function keysAndAccounts(keys, accounts) {
+  return accounts > 0 ? `${count(keys, "key")} and ${count(accounts, "account")}` : count(keys, "key");
 }

@@ -55,6 +55,7 @@ fn create(
         deactivations: Vec::new(),
         disputes: Vec::new(),
         opts_out_of_protection,
+        former_homes: Vec::new(),
     };
     change_home_row(state, &mut changes, account);
     Ok((Reply::Done, changes))

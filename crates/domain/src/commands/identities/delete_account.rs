@@ -1,7 +1,7 @@
 //! Deletes an account.
 
 use crate::commands::Outcome;
-use crate::model::identity::{Account, AccountStatus};
+use crate::model::identity::{Account, AccountStatus, IdentityId};
 use crate::multi_region::identities::home_row::change_home_row;
 use crate::rules::identities::home_account;
 use crate::vocabulary::AccountId;
@@ -15,21 +15,8 @@ pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
     if held.status == AccountStatus::Deleted {
         return Ok((Reply::Done, changes));
     }
-    let keys = state.key_count_of(*id);
-    let access_keys = state.active_access_key_count_of(*id);
-    if keys > 0 || access_keys > 0 {
-        return Err(KmsError::IdentityConflict(format!(
-            "cannot delete account {id}: it still has resources in this region (keys: {keys}, active access \
-             keys: {access_keys}). Delete its keys, and delete or disable its access keys"
-        )));
-    }
-    if let Some(store) = state.key_stores_of(*id).next() {
-        return Err(KmsError::IdentityConflict(format!(
-            "cannot delete account {id}: it still has the custom key store {} in this region. Delete its key \
-             stores",
-            store.id
-        )));
-    }
+    state.check_account_is_unused(*id)?;
+
     let account = Account {
         status: AccountStatus::Deleted,
         revision: held.revision.saturating_add(1),
@@ -38,4 +25,36 @@ pub(crate) fn handle(state: &State, id: &AccountId) -> Outcome {
     };
     change_home_row(state, &mut changes, account);
     Ok((Reply::Done, changes))
+}
+
+impl State {
+    /// Checks that no other region must delete the account. Its home looks only for its own keys, so the error that
+    /// sends the caller there is returned only if this region has none.
+    ///
+    /// # Errors
+    /// [`KmsError::IdentityConflict`], [`KmsError::NotHomeRegion`].
+    pub fn check_not_deleted_elsewhere(&self, id: AccountId) -> Result<(), KmsError> {
+        self.check_not_managed_elsewhere(IdentityId::Account(id))
+            .or_else(|elsewhere| self.check_account_is_unused(id).and(Err(elsewhere)))
+    }
+
+    /// Checks that an account has nothing in this region that prevents its deletion.
+    fn check_account_is_unused(&self, id: AccountId) -> Result<(), KmsError> {
+        let keys = self.key_count_of(id);
+        let access_keys = self.active_access_key_count_of(id);
+        if keys > 0 || access_keys > 0 {
+            return Err(KmsError::IdentityConflict(format!(
+                "cannot delete account {id}: it still has resources in this region (keys: {keys}, active access \
+             keys: {access_keys}). Delete its keys, and delete or disable its access keys"
+            )));
+        }
+        if let Some(store) = self.key_stores_of(id).next() {
+            return Err(KmsError::IdentityConflict(format!(
+                "cannot delete account {id}: it still has the custom key store {} in this region. Delete its key \
+             stores",
+                store.id
+            )));
+        }
+        Ok(())
+    }
 }

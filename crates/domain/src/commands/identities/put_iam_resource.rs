@@ -45,7 +45,7 @@ pub(crate) fn store(state: &State, requested: &IamResource) -> Outcome {
     if let Some(held) = held
         && state.has_level(IAM_HOME_LEVEL)
         && held.home != region.name
-        && !state.has_lost_home(&held.home, held.revision)
+        && !state.awaits_home(&**held)
     {
         let id = IdentityId::IamResource(held.id);
         return Err(KmsError::NotHomeRegion(id, held.home.clone()));

@@ -8,6 +8,7 @@ use crate::model::multi_region::{IdentityOutcome, IdentityRecord, IdentityShipme
 use crate::model::rows::Region;
 use crate::multi_region::identities::follow::adopt_identity;
 use crate::multi_region::identities::interim::interim_row;
+use crate::multi_region::identities::late_records::is_late_record;
 use crate::recovery::homes::accept_identity_report;
 use crate::rules::region::current_region;
 use crate::{Changes, KmsError, Reply, State};
@@ -20,8 +21,10 @@ pub(crate) fn handle(state: &State, shipment: &IdentityShipment<WrappedMaterial>
     let outcome = match check_identity_record(state, region, shipment) {
         Err(answer) => answer,
         Ok(()) => match &shipment.lost_home {
-            Some(lost_home) => accept_identity_report(state, &mut changes, shipment, lost_home),
-            None => adopt_identity(state, &mut changes, shipment),
+            Some(lost_home) if !is_late_record(state, shipment) => {
+                accept_identity_report(state, &mut changes, shipment, lost_home)
+            }
+            _ => adopt_identity(state, &mut changes, shipment),
         },
     };
 

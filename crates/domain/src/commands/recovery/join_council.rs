@@ -33,8 +33,8 @@ pub(crate) fn handle(state: &State, command: &JoinCouncil) -> Outcome {
     let declares_own_loss =
         |resolution: &&Resolution| resolution.motion.lost.contains(own) && resolution.motion.is_break_glass();
     let loss_resolution = command.resolutions.iter().rev().find(declares_own_loss);
-    let Some(loss_resolution) =
-        loss_resolution.filter(|loss_resolution| loss_resolution.number > state.generation())
+    let reached = state.generation().max(state.newest_failback());
+    let Some(loss_resolution) = loss_resolution.filter(|loss_resolution| loss_resolution.number > reached)
     else {
         let kept_region = newest
             .votes

@@ -3,7 +3,7 @@
 //! Only the home region assigns revisions, so they order the records of an identity. The receiver treats the
 //! sender as the home region, so no region can send a change on behalf of another.
 
-use crate::model::history::Edit;
+use crate::model::history::{Dispute, Edit};
 use crate::model::iam::IamResource;
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, Creator, IdentityId};
 use crate::model::key::{KeyName, WrappedMaterial};
@@ -93,6 +93,10 @@ pub struct AccountRecord {
     pub deactivations: Vec<Edit>,
     /// See [`Account::opts_out_of_protection`]. False if the receiver cannot store it.
     pub opts_out_of_protection: bool,
+    /// See [`Account::former_homes`]. Empty if the receiver cannot store them.
+    pub former_homes: Vec<RegionName>,
+    /// The region of the row's [dispute](Account::disputes), which therefore outlasts a change of home.
+    pub disputed_by: Option<RegionName>,
 }
 
 /// The replicated form of an access key.
@@ -117,6 +121,8 @@ pub struct AccessKeyRecord<M> {
     pub creator: Option<Creator>,
     /// See [`AccountRecord::deactivations`].
     pub deactivations: Vec<Edit>,
+    /// See [`AccountRecord::disputed_by`].
+    pub disputed_by: Option<RegionName>,
 }
 
 impl<M> IdentityRecord<M> {
@@ -126,6 +132,15 @@ impl<M> IdentityRecord<M> {
             Self::Account(record) => IdentityId::Account(record.id),
             Self::AccessKey(record) => IdentityId::AccessKey(record.id),
             Self::IamResource(row) => IdentityId::IamResource(row.id),
+        }
+    }
+
+    /// The account that the identity is, or belongs to.
+    pub(crate) fn account_or_self(&self) -> AccountId {
+        match self {
+            Self::Account(record) => record.id,
+            Self::AccessKey(record) => record.principal.account(),
+            Self::IamResource(row) => row.account,
         }
     }
 
@@ -148,6 +163,12 @@ impl<M> IdentityRecord<M> {
     }
 }
 
+/// The disputes of a record's row. A dispute is always about the last deactivation.
+fn status_disputes(region: Option<&RegionName>, deactivations: &[Edit]) -> Vec<Dispute> {
+    let disputed = region.zip(deactivations.last());
+    Vec::from_iter(disputed.map(|(region, cause)| Dispute::activation(region.clone(), *cause)))
+}
+
 impl AccountRecord {
     /// Converts the record to a row whose home region is `home`.
     pub(crate) fn row(&self, home: &RegionName) -> Account {
@@ -159,8 +180,9 @@ impl AccountRecord {
             home: home.clone(),
             revision: self.revision,
             deactivations: self.deactivations.clone(),
-            disputes: Vec::new(),
+            disputes: status_disputes(self.disputed_by.as_ref(), &self.deactivations),
             opts_out_of_protection: self.opts_out_of_protection,
+            former_homes: self.former_homes.clone(),
         }
     }
 }
@@ -179,7 +201,7 @@ impl AccessKeyRecord<WrappedMaterial> {
             user: self.user,
             creator: self.creator.clone(),
             deactivations: self.deactivations.clone(),
-            disputes: Vec::new(),
+            disputes: status_disputes(self.disputed_by.as_ref(), &self.deactivations),
         }
     }
 }
@@ -194,6 +216,8 @@ impl From<&Account> for AccountRecord {
             revision: row.revision,
             deactivations: row.deactivations.clone(),
             opts_out_of_protection: row.opts_out_of_protection,
+            former_homes: row.former_homes.clone(),
+            disputed_by: row.disputes.first().map(|dispute| dispute.region.clone()),
         }
     }
 }
@@ -211,6 +235,7 @@ impl<M> AccessKeyRecord<M> {
             user: row.user,
             creator: row.creator.clone(),
             deactivations: row.deactivations.clone(),
+            disputed_by: row.disputes.first().map(|dispute| dispute.region.clone()),
         }
     }
 
@@ -226,6 +251,7 @@ impl<M> AccessKeyRecord<M> {
             user: self.user,
             creator: self.creator.clone(),
             deactivations: self.deactivations.clone(),
+            disputed_by: self.disputed_by.clone(),
         }
     }
 }

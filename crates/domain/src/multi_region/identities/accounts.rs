@@ -2,10 +2,12 @@
 
 use super::deactivations::Status;
 use super::home_row::{ReplicatedIdentity, check_home, refused};
-use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX};
+use crate::feature_level::ACCOUNT_FAILBACK_LEVEL;
+use crate::limits::{ACCESS_KEY_ROWS_MAX, ACCESS_KEYS_MAX, ACCOUNT_ROWS_MAX, ACCOUNTS_MAX, FORMER_HOMES_MAX};
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
 use crate::model::multi_region::IdentityOutcome;
 use crate::rules::validation::{check_account_name, check_user};
+use crate::vocabulary::RegionName;
 use crate::{KmsError, State};
 use std::sync::Arc;
 
@@ -54,10 +56,10 @@ impl ReplicatedIdentity for Account {
         Status::from(self).has_cause_unknown_to(&offered.into())
     }
 
-    fn with_identified_status(self, state: &State) -> Self {
-        let deactivations = Status::from(&self).seen(state);
+    fn taken_over(self, state: &State) -> Self {
         Self {
-            deactivations,
+            deactivations: Status::from(&self).seen(state),
+            former_homes: former_homes_after_takeover(state, &self),
             ..self
         }
     }
@@ -67,6 +69,7 @@ impl ReplicatedIdentity for Account {
             deactivations: Vec::new(),
             disputes: Vec::new(),
             opts_out_of_protection: false,
+            former_homes: Vec::new(),
             ..self.clone()
         }
     }
@@ -82,6 +85,27 @@ impl ReplicatedIdentity for Account {
         }
         Ok(())
     }
+}
+
+/// The homes to which the account can still be given back, once this region has taken it.
+fn former_homes_after_takeover(state: &State, account: &Account) -> Vec<RegionName> {
+    let mut homes = account.former_homes.clone();
+    let Some(own) = state.region().filter(|_| state.has_level(ACCOUNT_FAILBACK_LEVEL)) else {
+        return homes;
+    };
+
+    // A region that has given the account back has no claim to it, even if this copy still names that region.
+    let is_given_back = state
+        .given_back_in(account.id, &account.home, account.revision)
+        .is_some();
+    if !is_given_back && !homes.contains(&account.home) {
+        homes.push(account.home.clone());
+    }
+
+    // The homes after this region's own turn only stood in for it.
+    let own_turn = homes.iter().position(|home| *home == own.name);
+    homes.truncate(own_turn.unwrap_or(FORMER_HOMES_MAX));
+    homes
 }
 
 impl ReplicatedIdentity for AccessKey {
@@ -147,7 +171,7 @@ impl ReplicatedIdentity for AccessKey {
         Status::from(self).has_cause_unknown_to(&offered.into())
     }
 
-    fn with_identified_status(self, state: &State) -> Self {
+    fn taken_over(self, state: &State) -> Self {
         let deactivations = Status::from(&self).seen(state);
         Self {
             deactivations,
@@ -173,7 +197,7 @@ impl ReplicatedIdentity for AccessKey {
         let Some(account) = state.account(account) else {
             return Err(refused(format!("account {account} is not known here")));
         };
-        if !state.was_successor(&self.home, self.revision, &account.home, account.revision) {
+        if !state.was_successor(self, &account.home, account.revision) {
             check_home(&self.home, &account.home)?;
         }
         let full = !self.is_deleted() && state.access_key_count() >= ACCESS_KEYS_MAX;

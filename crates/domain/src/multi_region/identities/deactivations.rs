@@ -9,9 +9,8 @@
 
 use crate::State;
 use crate::feature_level::IDENTIFIED_STATUS_LEVEL;
-use crate::model::history::{Dispute, DisputeKind, Edit};
+use crate::model::history::{Dispute, Edit};
 use crate::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
-use crate::model::setting::{Setting, Value};
 use crate::vocabulary::{Incarnation, RegionName};
 
 /// The most deactivations that a row lists. A report of one that was dropped deactivates the row again.
@@ -119,13 +118,7 @@ impl Status<'_> {
 
         let reversed = own_cause.filter(|cause| reported.is_active && includes(&known, cause));
         let disputes = match reversed {
-            Some(cause) => vec![Dispute {
-                setting: Setting::Status,
-                value: Some(Value::Text("active".to_owned())),
-                region: reported.home.clone(),
-                edit: *cause,
-                kind: DisputeKind::Waiting,
-            }],
+            Some(cause) => vec![Dispute::activation(reported.home.clone(), *cause)],
             None if deactivates || !(reported.is_active || reported.is_inactive) => Vec::new(),
             None => self.disputes.to_vec(),
         };

@@ -42,7 +42,9 @@ pub(crate) fn adopt_identity(
         IdentityRecord::Account(record) => {
             let has_new_home = |held: &Arc<Account>| {
                 let is_lost = state.has_lost_home(&held.home, held.revision);
-                held.home != *home || (is_lost && state.was_lost_at_reformation(home))
+                held.home != *home
+                    || (is_lost && state.was_lost_at_reformation(home))
+                    || state.has_returned_home(&**held)
             };
             if state.account(record.id).is_some_and(has_new_home) {
                 report_to_new_home(state, changes, record.id, home);
@@ -78,6 +80,8 @@ pub(crate) fn adopt_identity(
 /// Redirects the reports on an account's access keys and IAM resources to the account's new home.
 fn report_to_new_home(state: &State, changes: &mut Changes, account: AccountId, home: &RegionName) {
     let owned = state.home_rows().filter(|row| row.account() == Some(account));
+
+    // A row that was merely given back needs no report, because its successor has waited for the giver's records.
     for row in owned.filter(|row| state.has_lost_home(row.home(), row.revision())) {
         report_only_to(state, changes, home, row.id());
     }

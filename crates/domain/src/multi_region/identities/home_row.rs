@@ -40,12 +40,12 @@ pub(crate) trait ReplicatedIdentity: HasHome + PartialEq + Sized {
     fn without_permissions(self) -> Self;
     /// Merges a reported copy into the home's, so that a permission that it has revoked stays revoked.
     fn with_report(self, state: &State, other: &Self) -> Self;
-    /// Returns the row with an identity for a deactivation from an earlier feature level.
-    fn with_identified_status(self, _state: &State) -> Self {
+    /// Returns the row as this region stores it when it takes over. The row still names its previous home and revision.
+    fn taken_over(self, _state: &State) -> Self {
         self
     }
     /// Returns the row without the parts that can differ between regions: its secret, which each wraps
-    /// differently, its history or deactivations, which older regions do not store, and a disputed status.
+    /// differently, and its history, deactivations, disputes and former homes, which older regions do not store.
     fn comparable(&self) -> Self;
     /// Validates the fields, as if a local caller had supplied them.
     fn check(&self) -> Result<(), KmsError>;
@@ -60,11 +60,14 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
     if state.has_lost_home(offered.home(), offered.revision()) {
         return Err(refused(format!("{} was declared lost", offered.home())));
     }
+    if state.awaits_home(offered) {
+        return Err(refused(format!("{} has given the account back", offered.home())));
+    }
     let Some(held) = offered.held(state) else {
         return offered.check_new(state);
     };
 
-    let is_lost = state.has_lost_home(held.home(), held.revision());
+    let is_lost = state.awaits_home(&**held);
     if !is_from_successor(state, offered, held) {
         check_home(offered.home(), held.home())?;
     } else if offered.home() != held.home() && state.outbox_row(offered.home(), &held.id().into()).is_some() {
@@ -86,9 +89,8 @@ pub(crate) fn check_row<T: ReplicatedIdentity>(state: &State, offered: &T) -> Re
 
 /// Whether the home of `offered` has inherited the identity from the home of `held`.
 pub(super) fn is_from_successor<T: ReplicatedIdentity>(state: &State, offered: &T, held: &T) -> bool {
-    let is_lost = state.has_lost_home(held.home(), held.revision());
-    state.was_successor(offered.home(), offered.revision(), held.home(), held.revision())
-        || (is_lost && state.successor_of(held) == Some(offered.home()))
+    state.was_successor(offered, held.home(), held.revision())
+        || (state.awaits_home(held) && state.successor_of(held) == Some(offered.home()))
 }
 
 /// Whether `created` replaces `held`, an older identity with the same id that was forgotten when all regions
@@ -110,8 +112,10 @@ pub(super) fn must_report_first<T: ReplicatedIdentity>(state: &State, offered: &
             .peers()
             .any(|peer| state.outbox_row(&peer.name, &id).is_some())
     };
-    let may_know_less = held.home() != offered.home() || state.was_lost_at_reformation(held.home());
-    if !state.has_lost_home(held.home(), held.revision()) || replaces(state, offered, held) {
+    let may_know_less = held.home() != offered.home()
+        || state.was_lost_at_reformation(held.home())
+        || state.has_returned_home(&**held);
+    if !state.awaits_home(&**held) || replaces(state, offered, held) {
         return false;
     }
 
@@ -131,7 +135,7 @@ pub(super) fn check_home(from: &RegionName, home: &RegionName) -> Result<(), Ide
 }
 
 /// Accepts a record only if its revision is newer. Two different records must never share a revision.
-fn check_revision<T: ReplicatedIdentity>(held: &T, offered: &T) -> Result<(), IdentityOutcome> {
+pub(super) fn check_revision<T: ReplicatedIdentity>(held: &T, offered: &T) -> Result<(), IdentityOutcome> {
     let revision = held.revision();
     if offered.revision() > revision {
         return Ok(());
@@ -162,13 +166,13 @@ where
     // The upper bits of a revision hold a generation, like those of an epoch. A region that was lost once
     // continues in the generation of that loss, so that the resolution does not invalidate its new revisions.
     // An inherited identity jumps to the newest generation, which is above any revision that the lost home
-    // can have reached and permanently shows that it failed over.
+    // can have reached and permanently shows that it failed over. A failback begins a generation too, for its accounts.
     let over = state
         .loss(&home)
         .and_then(|loss| loss.resolutions.last())
         .copied();
     let is_taken = *row.home() != home
-        || state.has_lost_home(&home, row.revision())
+        || state.has_left_home(row.account_or_self(), &home, row.revision())
         || state
             .home_row(id)
             .is_some_and(|held| state.needs_takeover_revision(held));
@@ -177,6 +181,8 @@ where
     } else {
         over.unwrap_or(0)
     };
+    let failback = state.failbacks_of(row.account_or_self()).next_back();
+    let generation = failback.map_or(generation, |(number, _)| number.max(generation));
     let revision = row.revision().max(first_counter(generation));
     let row = row.changed_by(home, revision);
     changes.put(row.into());
@@ -191,7 +197,7 @@ pub(crate) fn edit_home_row<T: HasHome>(state: &State, changes: &mut Changes, ro
 where
     Row: From<T>,
 {
-    if state.check_fence().is_ok() || !state.has_lost_home(row.home(), row.revision()) {
+    if state.check_fence().is_ok() || !state.awaits_home(&row) {
         return change_home_row(state, changes, row);
     }
 
@@ -206,7 +212,7 @@ where
 pub(crate) enum ShipmentKind {
     /// The record of an identity whose home is this region.
     OwnRecord,
-    /// A report on an identity whose home is lost.
+    /// A report on an identity whose home is lost, or has given it back.
     Report,
 }
 
@@ -217,14 +223,14 @@ pub(crate) fn shipment_kind(
     row: &dyn HasHome,
     peer: &RegionName,
 ) -> Option<ShipmentKind> {
-    if !state.has_lost_home(row.home(), row.revision()) {
+    if !state.awaits_home(row) {
         return (*row.home() == region.name).then_some(ShipmentKind::OwnRecord);
     }
 
     // A queued report may be for the successor of an earlier failover.
     let is_due = state.outbox_row(peer, &row.id().into()).is_some();
     let is_successor = state.successor_of(row) == Some(peer);
-    let knows_less = peer != row.home() || state.was_restored(peer);
+    let knows_less = peer != row.home() || state.was_restored(peer) || state.has_returned_home(row);
     (knows_less && (is_due || is_successor)).then_some(ShipmentKind::Report)
 }
 

@@ -64,7 +64,7 @@ impl ReplicatedIdentity for IamResource {
         let Some(account) = state.account(self.account) else {
             return Err(refused(format!("account {} is not known here", self.account)));
         };
-        if !state.was_successor(&self.home, self.revision, &account.home, account.revision) {
+        if !state.was_successor(self, &account.home, account.revision) {
             check_home(&self.home, &account.home)?;
         }
         if state.iam_row_count() >= IAM_ROWS_MAX {

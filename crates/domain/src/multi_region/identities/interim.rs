@@ -66,9 +66,9 @@ where
     Row: From<T>,
 {
     let held = &**offered.held(state)?;
-    let has_failed_over = state.has_lost_home(held.home(), held.revision())
-        && !state.has_lost_home(offered.home(), offered.revision())
-        && offered.home() != held.home()
+    let has_failed_over = state.awaits_home(held)
+        && !state.awaits_home(offered)
+        && (offered.home() != held.home() || state.has_returned_home(held))
         && is_from_successor(state, offered, held);
     if !has_failed_over || held.is_deleted() || !offered.keeps_immutable_fields(held) {
         return None;

@@ -142,9 +142,7 @@ fn remove_references(
     own: Incarnation,
 ) {
     let referring = state.iam_referring_to(deleted.id, deleted.account, None);
-    for held in
-        referring.filter(|row| row.home == deleted.home && !state.has_lost_home(&row.home, row.revision))
-    {
+    for held in referring.filter(|row| row.home == deleted.home && !state.awaits_home(&***row)) {
         let mut row = IamResource::clone(held);
         row.revision = row.revision.saturating_add(1);
         let mut version = row.version();

@@ -33,13 +33,12 @@ pub(crate) fn as_former_home(state: &State, id: IdentityId) -> Option<State> {
     let revision = first_counter(loss.saturating_sub(1)).saturating_add(1);
 
     // A refused report would keep the region fenced permanently, so these are the new home's own checks.
-    let came_from_here =
-        |row: &dyn HasHome| row.home() == home && state.was_successor(home, row.revision(), own, revision);
+    let came_from_here = |row: &dyn HasHome| row.home() == home && state.was_successor(row, own, revision);
     let account = held
         .account()
         .and_then(|id| state.home_row(IdentityId::Account(id)));
     let is_accepted = came_from_here(held) && account.is_none_or(came_from_here);
-    if !is_accepted || state.has_lost_home(home, held.revision()) {
+    if !is_accepted || state.awaits_home(held) {
         return None;
     }
 

@@ -250,6 +250,7 @@ impl Scene {
             consents: Vec::new(),
             second_operator: None,
             founders: Vec::new(),
+            failback: None,
         };
         change(&mut motion);
         self.with_row(Row::Resolution(Arc::new(Resolution {
@@ -340,6 +341,7 @@ impl Scene {
             revision: 1,
             deactivations: Vec::new(),
             opts_out_of_protection: false,
+            former_homes: Vec::new(),
             disputes: Vec::new(),
         }))
     }

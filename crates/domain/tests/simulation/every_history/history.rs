@@ -10,6 +10,7 @@ use crate::simulation::recovery::protected_keys::recreate;
 use crate::simulation::recovery::site_changes::{declare_lost, dismiss};
 use crate::simulation::recovery::successors::admit_empty_site;
 use kms_domain::State;
+use kms_domain::feature_level::ACCOUNT_FAILBACK_LEVEL;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_oracle::{Access, Knowledge, Oracle, Report, Told, Violation};
 use std::rc::Rc;
@@ -36,6 +37,8 @@ pub(super) enum Event {
     /// Isolates the first site, and declares it lost with the second as its successor.
     FailOver(usize, usize),
     FailBack,
+    /// Cuts off a site just after the council has decided to give the account back.
+    InterruptFailBack(usize),
     Protect(bool),
     /// Restores a site from one of its earlier states, counted from the oldest. It stays fenced.
     Restore(usize, usize),
@@ -120,6 +123,7 @@ impl History {
         for site in 0..self.backups.len() {
             events.extend(calls.iter().map(|call| Event::Call(*call, site)));
             events.extend([Event::Isolate(site), Event::Dismiss(site), Event::Recreate(site)]);
+            events.push(Event::InterruptFailBack(site));
             events.extend(self.members().map(|successor| Event::FailOver(site, successor)));
             events.extend((0..self.backups[site].len()).map(|backup| Event::Restore(site, backup)));
         }
@@ -155,6 +159,7 @@ impl History {
             healed.settle();
             healed.check()?;
         }
+        healed.check_accounts_are_back()?;
 
         // The primary of a multi-Region key starts its waiting period once its replicas are gone.
         for _ in 0..2 {
@@ -166,6 +171,19 @@ impl History {
         }
         if healed.allows(Event::Wait) && !healed.lists(Told::Given(Access::Existence)) {
             return Err(Violation::IsStuck("a deletion never completes"));
+        }
+        Ok(())
+    }
+
+    /// Checks that site 0 manages its accounts after a failback. Below their feature level, they stay at the successor.
+    fn check_accounts_are_back(&self) -> Result<(), Violation> {
+        let is_expected = self.dismissed != Some(0)
+            && self.world.level(0) >= ACCOUNT_FAILBACK_LEVEL
+            && !self.events.contains(&Event::Upgrade);
+        let mut accounts = self.members().flat_map(|site| self.state(site).accounts());
+
+        if is_expected && accounts.any(|account| account.home != self.world.regions[0].name) {
+            return Err(Violation::IsStuck("an account has not moved back"));
         }
         Ok(())
     }
@@ -248,6 +266,13 @@ impl History {
                 is_complete && site != successor && self.voters_on_loss(site) < 2
             }
             Event::FailBack => isolated.is_none() && self.restored.is_none() && self.dismissed != Some(0),
+            Event::InterruptFailBack(site) => {
+                let name = &self.world.regions[0].name;
+                let has_accounts = |giver| self.state(giver).accounts_to_give_back(name).next().is_some();
+                self.allows(Event::FailBack)
+                    && self.dismissed != Some(site)
+                    && self.members().any(has_accounts)
+            }
             Event::Protect(is_on) => {
                 let account = self.world.principal.account();
                 self.dismissed != Some(0) && self.state(0).is_protected(account) != is_on
@@ -294,6 +319,11 @@ impl History {
                 let before = self.world.changes;
                 (0..self.backups.len()).for_each(|site| self.world.give_back(site));
                 return self.world.changes > before;
+            }
+            Event::InterruptFailBack(site) => {
+                let is_decided = self.members().any(|giver| self.world.give_back_accounts(giver));
+                self.isolate(Some(site));
+                return is_decided;
             }
             Event::Protect(is_on) => return self.world.protect(0, is_on).is_ok(),
             Event::Restore(site, backup) => self.restore(site, backup),

@@ -78,6 +78,7 @@ impl World {
                 && region.state.unreported_tombstones().next().is_none()
                 && region.state.orphans_to_claim().next().is_none()
                 && region.state.homes_to_take().is_empty()
+                && region.state.failbacks_to_complete().next().is_none()
                 && region.state.losses().all(|loss| !loss.is_lost)
         })
     }

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The events that the random runs must cover between them.
-const REQUIRED_EVENTS: [&str; 52] = [
+const REQUIRED_EVENTS: [&str; 53] = [
+    "accounts were given back",
     "a record was adopted",
     "a record was stale",
     "a record was refused",

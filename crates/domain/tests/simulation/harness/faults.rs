@@ -24,7 +24,10 @@ impl World {
             990..=999 => self.attack(here),
             1_000..=1_024 => self.request_about_identities(here),
             1_025..=1_026 => self.lose_regions(),
-            1_027..=1_044 => self.learn_resolution(here),
+            1_027..=1_044 => {
+                self.learn_resolution(here);
+                self.give_back_accounts(here);
+            }
             1_045..=1_064 => self.settle_losses(here),
             1_065..=1_069 => self.settle_rolled_back(here),
             _ => self.exclude(here),

@@ -173,8 +173,7 @@ impl World {
         let account = self.any_account(victim)?;
         let state = &self.regions[victim].state;
         let attacker_name = &self.regions[attacker].name;
-        let is_lost = state.has_lost_home(&account.home, account.revision);
-        if account.home == *attacker_name || (is_lost && state.home_successor() == Some(attacker_name)) {
+        if account.home == *attacker_name || state.manager_of_account(account.id) == Some(attacker_name) {
             return None;
         }
         let revision = account.revision.saturating_add(1);
@@ -198,6 +197,7 @@ impl World {
             user: None,
             creator: None,
             deactivations: Vec::new(),
+            disputed_by: None,
         }))
     }
 
@@ -227,6 +227,22 @@ impl World {
         }
     }
 
+    /// Panics unless each account of the workload has its home in the region that created it.
+    pub(crate) fn assert_accounts_are_at_first_home(&self) {
+        for (here, region) in self.regions.iter().enumerate() {
+            let prefix = format!("9{here:03}");
+            for account in region.state.accounts() {
+                let is_own = account.id.to_string().starts_with(&prefix);
+                assert_eq!(
+                    account.home == region.name,
+                    is_own,
+                    "seed {}: {account:?}",
+                    self.seed
+                );
+            }
+        }
+    }
+
     /// Panics unless every region that `counts` selects holds the same identities as their home regions do.
     pub(crate) fn assert_identities_agree(&self, counts: impl Fn(&SimRegion) -> bool) {
         for home in self.regions.iter().filter(|region| counts(region)) {
@@ -249,7 +265,7 @@ impl World {
 type Identities = (Vec<Account>, Vec<(AccessKey, Option<Vec<u8>>)>, Vec<IamResource>);
 
 /// Returns `region`'s copies of the identities whose home region is `home`. A copy that arrived at the floor lacks
-/// its deactivations, and only the home has disputes, so they are left out.
+/// its deactivations, disputes and former homes, so they are left out.
 fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
     let accounts = region.state.accounts().filter(|row| row.home == home.name);
     let access_keys = region.state.access_keys().filter(|row| row.home == home.name);
@@ -271,6 +287,7 @@ fn identities_of(region: &SimRegion, home: &SimRegion) -> Identities {
             .map(|row| Account {
                 deactivations: Vec::new(),
                 disputes: Vec::new(),
+                former_homes: Vec::new(),
                 ..Account::clone(row)
             })
             .collect(),

@@ -62,6 +62,7 @@ impl World {
                 consents: Vec::new(),
                 second_operator: None,
                 founders: Vec::new(),
+                failback: None,
             },
             votes,
         });
@@ -152,6 +153,7 @@ impl World {
                 .unwrap();
         }
         self.take_homes(here, &state);
+        self.complete_failbacks(here, &state);
         for loss in state.losses().filter(|loss| loss.is_lost) {
             let there = &self.regions[self.index_of(&loss.region)];
             let last = *loss.resolutions.last().unwrap();

@@ -119,7 +119,7 @@ impl World {
         !commands.is_empty()
     }
 
-    /// Starts moving the protected keys that `here` has taken over back to their owners.
+    /// Starts moving the protected keys that `here` has taken over back to their owners, and then the accounts.
     pub(crate) fn give_back(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
         for key in state
@@ -129,5 +129,6 @@ impl World {
             let command = self.update_primary(here, key, key.owner().unwrap()).unwrap();
             drop(self.propose_now(here, command));
         }
+        self.give_back_accounts(here);
     }
 }

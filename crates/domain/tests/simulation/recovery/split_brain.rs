@@ -65,6 +65,7 @@ impl World {
                 consents: Vec::new(),
                 second_operator: Some("bob".into()),
                 founders: Vec::new(),
+                failback: None,
             },
             votes: vec![Vote {
                 region: own,

@@ -8,7 +8,9 @@ use kms_domain::model::command::{
     RecordPredecessor, RecordRestoredCopy, RemakeReplicas, SettleAside, SettleDisputes, SettleLoss,
     TakeHomes, VoteForMotion,
 };
-use kms_domain::model::council::{BallotId, BallotRow, CouncilMember, Motion, Resolution, Vote, VotedFor};
+use kms_domain::model::council::{
+    BallotId, BallotRow, CouncilMember, Failback, Motion, Resolution, Vote, VotedFor,
+};
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, WrappedMaterial};
 use kms_domain::model::multi_region::{Possession, Shipment, ShipmentBody, Tombstone};
@@ -46,6 +48,7 @@ fn motion() -> Motion {
         consents: vec![vote()],
         second_operator: None,
         founders: Vec::new(),
+        failback: None,
     }
 }
 
@@ -112,6 +115,17 @@ fn break_glass_resolution() -> Resolution {
 fn reforming_resolution() -> Resolution {
     let mut resolution = break_glass_resolution();
     resolution.motion.founders = vec![other_region()];
+    resolution
+}
+
+/// A resolution that gives an account back.
+fn failback_resolution() -> Resolution {
+    let mut resolution = resolution();
+    resolution.motion.failback = Some(Failback {
+        from: other_region(),
+        to: region(),
+        accounts: vec![account()],
+    });
     resolution
 }
 
@@ -249,6 +263,10 @@ pub(super) fn council_rows() -> Vec<(&'static str, Row)> {
         (
             "resolution-of-founders",
             Row::Resolution(Arc::new(reforming_resolution())),
+        ),
+        (
+            "resolution-on-a-failback",
+            Row::Resolution(Arc::new(failback_resolution())),
         ),
         ("loss", Row::Loss(Arc::new(row_of_loss(false)))),
         ("loss-of-a-life", Row::Loss(Arc::new(row_of_loss(true)))),

@@ -30,6 +30,7 @@ fn account_row() -> Account {
         deactivations: Vec::new(),
         disputes: Vec::new(),
         opts_out_of_protection: false,
+        former_homes: Vec::new(),
     }
 }
 
@@ -74,6 +75,7 @@ fn access_key_record() -> AccessKeyRecord<WrappedMaterial> {
         user: None,
         creator: None,
         deactivations: Vec::new(),
+        disputed_by: None,
     }
 }
 

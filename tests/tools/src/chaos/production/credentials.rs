@@ -161,14 +161,19 @@ impl Operator {
         scope: &str,
         name: &str,
     ) -> anyhow::Result<CertificateFiles> {
-        let line = format!(
-            "kmsctl -c {} kmip clients add {scope} {name} --topology topology.toml --out prod",
-            self.home
-        );
+        let home = self.home().await?;
+        let line =
+            format!("kmsctl -c {home} kmip clients add {scope} {name} --topology topology.toml --out prod");
         self.terminal.insist(&line).await?;
         let own = self.installation.folder().join(name);
         copy_folder(&self.installation.prod(&format!("kmip/{scope}/{name}")), &own)?;
         Ok(CertificateFiles::in_folder(&own, "kmip"))
+    }
+
+    /// The account's home region, which every failover and failback can change.
+    async fn home(&mut self) -> anyhow::Result<String> {
+        let listed = self.terminal.json("kmsctl accounts list").await?;
+        Ok(text(&listed["Accounts"][0]["HomeRegion"])?.to_owned())
     }
 
     /// Creates a user without permissions. Returns its ARN and an access key.
@@ -198,7 +203,8 @@ impl Operator {
 
     /// Creates a user who depends on grants, for the keys of the messages that the application has so far.
     pub(super) async fn add_grantee(&mut self) -> anyhow::Result<Grantee> {
-        let (user, credentials) = self.add_user(self.home, "grantee").await?;
+        let home = self.home().await?;
+        let (user, credentials) = self.add_user(&home, "grantee").await?;
         let messages = self.application.messages().clone();
         for message in &messages {
             self.add_grant(message, &user).await?;
@@ -238,7 +244,9 @@ impl Operator {
 
         let revocation = match step.task {
             Task::BlockAccessKey => format!("{kmsctl} blocks add {id} --all-regions --reason leaked"),
-            Task::DeleteAccessKey => format!("kmsctl -c {} access-keys delete {id} --yes", self.home),
+            Task::DeleteAccessKey => {
+                format!("kmsctl -c {} access-keys delete {id} --yes", self.home().await?)
+            }
             Task::DeletePolicy => iam("DeleteUserPolicy") + " PolicyName=decrypt",
             Task::DisableKey => format!("{kmsctl} keys disable {}", message.key),
             Task::RevokeGrant => {

@@ -42,8 +42,6 @@ pub(super) struct Operator {
     pub(super) kmip: Option<Arc<KmipLoad>>,
     /// `None` until the set-up is complete.
     pub(super) grantee: Option<Grantee>,
-    /// The account's home region.
-    pub(super) home: &'static str,
     /// The credentials whose revocation was acknowledged.
     pub(super) revoked: Vec<Credential>,
     /// The number of names that credentials have used.
@@ -87,7 +85,6 @@ impl Operator {
             random: SmallRng::seed_from_u64(seed),
             kmip: None,
             grantee: None,
-            home: SITES[0],
             revoked: Vec::new(),
             names: 0,
             managed_failovers: 0,
@@ -292,7 +289,6 @@ impl Operator {
         self.terminal
             .insist_unless(&line, &["nothing is left to do"])
             .await?;
-        self.home = successor;
 
         let messages = self.application.messages().clone();
         let first = messages.iter().find(|message| message.owner == lost);

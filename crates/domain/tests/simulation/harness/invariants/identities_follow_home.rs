@@ -4,7 +4,7 @@
 use super::{AppliedEntry, Invariant};
 use kms_domain::Command;
 use kms_domain::model::iam::IamResource;
-use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus};
+use kms_domain::model::identity::{AccessKey, AccessKeyStatus, Account, AccountStatus, IdentityId};
 use kms_domain::model::rows::Row;
 use kms_domain::state::RegionStatus;
 use kms_domain::vocabulary::{RegionName, Timestamp};
@@ -48,10 +48,11 @@ impl Invariant for IdentitiesFollowHome {
                     // rows that no peer vouches for.
                     // A fenced region's revocations repeat revisions of its earlier incarnation, but are only
                     // reported.
+                    let id = IdentityId::from_bare_id(&after.id).unwrap();
                     let is_fenced_edit = entry.here.state.region_status()
                         == Some(RegionStatus::AwaitingReadmission)
                         && after.home == entry.here.name;
-                    if !is_fenced_edit && !entry.here.state.has_lost_home(&after.home, after.revision) {
+                    if !is_fenced_edit && !entry.here.state.is_changing_home(id) {
                         self.check_home(&entry.here.name, after)?;
                     }
                 }
@@ -94,7 +95,10 @@ fn check_order(before: &Record, after: &Record) -> Result<(), String> {
     }
     // The upper half of a revision is the number of the resolution that moved the row to another home region.
     if before.home != after.home && after.revision >> 32 <= before.revision >> 32 {
-        return Err(format!("{} changed its home region without a failover", after.id));
+        return Err(format!(
+            "{} changed its home region without a resolution",
+            after.id
+        ));
     }
     Ok(())
 }
@@ -123,11 +127,12 @@ fn record(row: &Row) -> Result<Option<Record>, String> {
     })
 }
 
-/// A copy at the floor lacks the deactivations, and only the home has disputes, so the text leaves them out.
+/// A copy at the floor lacks the deactivations, disputes and former homes, so the text leaves them out.
 fn account(row: &Account) -> Record {
     let text = Account {
         deactivations: Vec::new(),
         disputes: Vec::new(),
+        former_homes: Vec::new(),
         ..row.clone()
     };
     Record {
