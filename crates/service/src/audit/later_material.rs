@@ -105,9 +105,9 @@ impl<'a> Search<'a> {
             skips: &|_| false,
         };
         let on_line = |stream: &Stream, line: &[u8]| self.read(&stream.incarnation, line);
-        let mut problems = archive::verify(&source, &catalog, &checks, on_line)
-            .await?
-            .findings;
+        let report = archive::verify(&source, &catalog, &checks, on_line).await?;
+        let mut problems = report.findings;
+        problems.retain(|problem| !report.rollbacks.contains(problem));
 
         // The records of an incarnation with an unknown key were read too, so they hide nothing.
         problems.retain(|problem| catalog.untrusted().all(|(_, text)| text != *problem));

@@ -119,6 +119,7 @@ impl<'a> Search<'a> {
         let report = archive::verify(&source, &catalog, &checks, on_line).await?;
 
         let mut problems = [report.findings, report.losses].concat();
+        problems.retain(|problem| !report.rollbacks.contains(problem));
         if !catalog.origins().contains_key(&self.incarnation) {
             problems.push(format!(
                 "{} has no records of the restored incarnation",

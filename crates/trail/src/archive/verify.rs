@@ -49,6 +49,8 @@ pub struct ArchiveReport {
     pub findings: Vec<String>,
     /// Records that are not in the archive, perhaps because they never reached it.
     pub losses: Vec<String>,
+    /// The findings about trails that were rolled back. They hide no record, because both continuations are archived.
+    pub rollbacks: Vec<String>,
 }
 
 /// Verifies an archive, and passes each line of its intact objects to `on_line`.
@@ -289,11 +291,13 @@ impl Order {
                 ));
             }
         } else if name.first < previous.next() {
-            report.findings.push(format!(
+            let text = format!(
                 "{}: the node's trail was rolled back, and continues differently from line {}",
                 stream.path(&name),
                 name.first
-            ));
+            );
+            report.rollbacks.push(text.clone());
+            report.findings.push(text);
         } else if name.first > previous.next() {
             report.losses.push(format!(
                 "{stream}: lines {} to {} were deleted on the node before they could be archived",
