@@ -34,7 +34,7 @@ await scenario(async (tools) => {
   await step("the overview shows the lost region", async () => {
     await ask({ kill: `${LOST}/1` });
     await see(cardOf(page, LOST), "Unreachable");
-    await see(cardOf(page, "Diagnosis"), `disaster promote --lost ${LOST}`);
+    await see(cardOf(page, "Recovery plan"), `Fail over from ${LOST}`);
     await page.getByRole("img", { name: /No contact.*No contact/ }).waitFor();
     await check(page, "operator-overview-lost");
     const runbook = page.getByRole("link", { name: "docs/runbooks/lost-region.md" }).first();

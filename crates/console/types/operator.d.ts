@@ -15,8 +15,17 @@ export interface Status {
   Time: string;
   Regions: Region[];
   Problems: Problem[];
+  Plan: PlannedStep[];
   /** The contexts that have not responded or timed out yet. */
   Pending: string[];
+}
+
+export interface PlannedStep {
+  Cluster: string | null;
+  Region: string;
+  Action: string;
+  Decision: string | null;
+  Description: string;
 }
 
 export interface Problem {

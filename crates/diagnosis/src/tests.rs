@@ -9,6 +9,7 @@ mod identities;
 mod keys;
 mod kmip;
 mod migration;
+mod plans;
 mod seals;
 mod upgrades;
 mod versions;
@@ -197,7 +198,10 @@ impl World {
 }
 
 fn suggests_failover(problem: &Problem) -> bool {
-    problem.commands.iter().any(|command| command.contains("promote"))
+    problem
+        .commands
+        .iter()
+        .any(|command| command.contains(" recover"))
 }
 
 #[test]

@@ -252,8 +252,20 @@ async fn empty_node_refuses_a_revoked_operator_and_one_approval_covers_the_plan(
         .await?;
     scene.lose_disks(US, &[1, 2]).await?;
     let (status, printed) = scene.kmsctl("carol", &format!("recover --yes {GONE}")).await?;
-    ensure!(status == 4 && !printed.contains("kmsctl approve"), "{printed}");
+    ensure!(status != 0 && printed.contains("has been revoked"), "{printed}");
+    ensure!(!printed.contains("kmsctl approve"), "{printed}");
 
+    // Once the restored region has Carol's revocation, its earlier approvals end, because she may have given them.
+    let mut approvals = String::new();
+    for _ in 0..2 {
+        let line = format!("recover --yes {GONE} {approvals}");
+        let refusal = scene.expect(&line, 4, "second operator").await?;
+        approvals = format!("{approvals} {}", approve(&scene, &refusal).await?);
+    }
+    scene.recover(&format!("{GONE} {approvals}")).await?;
+
+    scene.use_and_revoke().await?;
+    scene.lose_disks(US, &[1, 2]).await?;
     scene.plans("restore").await?;
     let refusal = scene
         .expect(&format!("recover --yes {GONE}"), 4, "second operator")

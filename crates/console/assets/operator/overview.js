@@ -10,6 +10,7 @@ import { answersCard } from "./parts/answers.js";
 import { diagram } from "./parts/diagram.js";
 import { figures, lines } from "./parts/figures.js";
 import { live, liveClock, outdatedNotice } from "./parts/live.js";
+import { planCard } from "./parts/plan.js";
 import { problemLink, problemList, problemTitle } from "./parts/problems.js";
 import {
   backupView,
@@ -35,6 +36,7 @@ export function overviewPage({ signal }) {
     h("div", { class: "stack banners" }, outdatedNotice(status), banner(status)),
     status.Regions.length > 0 && [
       headline(status),
+      planCard(status),
       h(
         "div",
         { class: "overview" },

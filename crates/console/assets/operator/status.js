@@ -81,6 +81,7 @@ export function latestStatus() {
       ...newest,
       Regions: newest.Regions.filter(isShown),
       Problems: newest.Problems.filter(isShown),
+      Plan: newest.Plan.filter(isShown),
     }
   );
 }

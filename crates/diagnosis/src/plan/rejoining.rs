@@ -128,12 +128,16 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
         let name = &region.name;
 
         // A backup from before the first pairing names no peer, although one may have newer state.
-        let mut regions = topology.regions.iter();
-        match regions
-            .find(|other| other.cluster.is_none() && other.reachability() == Reachability::Unreachable)
-        {
+        let is_unknown = |other: &&Region<'_>| {
+            let is_silent = matches!(
+                other.reachability(),
+                Reachability::Unreachable | Reachability::Denied
+            );
+            other.cluster.is_none() && is_silent
+        };
+        match topology.regions.iter().find(is_unknown) {
             Some(other) => self.by_hand(format!(
-                "Start {}. If {name} was never paired with it, run `kmsctl region unfence` instead.",
+                "Make sure that `kmsctl status` reaches {}. If {name} was never paired with it, run `kmsctl region unfence` instead.",
                 other.name
             )),
             None => self.add(Action::Unfence, None, format!("Let {name} use its keys again.")),

@@ -1,6 +1,7 @@
 //! When a region that does not respond should be failed over, and when it should not.
 
 use super::*;
+use crate::Action;
 
 #[test]
 fn dead_region_gets_one_problem_with_failover_command() {
@@ -18,10 +19,7 @@ fn dead_region_gets_one_problem_with_failover_command() {
             .effect
             .ends_with("still work in eu-west-1 and ap-southeast-1 if they have a copy there.")
     );
-    assert_eq!(
-        problem.commands,
-        ["kmsctl -c eu-west-1 disaster promote --lost us-east-1 --to eu-west-1"]
-    );
+    assert_eq!(problem.commands, ["kmsctl -c eu-west-1 recover"]);
     assert_eq!(report.regions[0].region, US);
     assert_eq!(report.problems_of_context(AP).len(), 1);
 }
@@ -37,9 +35,7 @@ fn commands_use_context_names_config_and_quoting() {
     let report = world.expect(&[(Kind::RegionUnreachable, Failing, US)]);
     assert_eq!(
         report.problems[0].commands,
-        [
-            r"kmsctl --config '/etc/$x.toml' -c 'it'\''s asia' disaster promote --lost us-east-1 --to ap-southeast-1"
-        ]
+        [r"kmsctl --config '/etc/$x.toml' -c 'it'\''s asia' recover"]
     );
 }
 
@@ -98,7 +94,7 @@ fn losing_the_majority_suggests_break_glass() {
     ]);
     assert_eq!(
         report.problems[0].commands,
-        ["kmsctl -c eu-west-1 disaster promote --lost us-east-1 --lost ap-southeast-1 --break-glass"]
+        ["kmsctl -c eu-west-1 recover --break-glass"]
     );
 }
 
@@ -143,12 +139,12 @@ fn region_restored_from_before_pairing_is_not_told_to_unfence() {
     world.restore(US, "NO_PEERS");
     world.health(US, |health| health.peers.clear());
     let report = world.expect(&[(Kind::Fenced, Failing, US)]);
+    let actions: Vec<_> = report.plan.iter().map(|step| &step.action).collect();
+    assert!(!actions.contains(&&Action::Unfence), "{actions:?}");
     assert!(
-        report.problems[0]
-            .commands
-            .last()
-            .unwrap()
-            .ends_with("readmit us-east-1")
+        actions
+            .iter()
+            .any(|action| matches!(action, Action::Readmit { .. }))
     );
 }
 

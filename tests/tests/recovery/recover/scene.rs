@@ -215,9 +215,17 @@ impl Scene {
             kmsctl keys disable $(cat disabled-{n}.arn)"
         ))
         .await?;
-        self.retry("kmsctl -o json status > status.json || true; grep -q '\"BackupLagMs\": 0' status.json")
-            .await
-            .map(drop)
+
+        // Like a production region's, the keys must be in a backup store before their loss is a fault.
+        until("the backups to catch up", WITHIN, || async {
+            let status = self.status().await?;
+            let regions = status["Regions"].as_array().context("no regions")?.iter();
+            let mut sites =
+                regions.filter(|region| region["Witness"] != true && region["NodesReachable"] != 0);
+            ensure!(sites.all(|region| region["BackupLagMs"] == 0), "{status}");
+            Ok(())
+        })
+        .await
     }
 
     /// Recovers, and checks that this ends at OK with nothing left to do and nothing lost.

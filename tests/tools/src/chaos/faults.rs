@@ -15,7 +15,6 @@ use kms_harness::ledger::{wait_until_working, within};
 use kms_harness::names::NodeName;
 use kms_harness::packet_filter::{start_all_nodes, start_node};
 use kms_harness::region_links::RegionLinks;
-use kms_harness::replacement::wipe_and_replace;
 use kms_harness::wait::until;
 use kms_proto::kms::v1::CreateKeyRequest;
 use nix::sys::signal::Signal;
@@ -131,7 +130,7 @@ impl<'a> FaultInjector<'a> {
                 let victim = one_of(&followers, &mut self.random).context("the region has no followers")?;
                 return self.kill_one(step, victim, false).await;
             }
-            FaultKind::WipeAndReplace => return self.wipe(step, any).await,
+            FaultKind::WipeAndReplace => self.wipe(any).await?,
             FaultKind::StopRegion => return self.stop_region(step, region).await,
             FaultKind::KillAll => return self.kill_all(step).await,
             FaultKind::DropPackets => return self.drop_packets(step, &leader).await,
@@ -211,41 +210,6 @@ impl<'a> FaultInjector<'a> {
             failover,
             &problems,
         ))
-    }
-
-    async fn wipe(&mut self, step: &Step, victim: &NodeName) -> anyhow::Result<FaultResult> {
-        let began = Instant::now();
-        let newcomer = match wipe_and_replace(self.cluster, victim).await {
-            Ok(newcomer) => newcomer,
-            Err(error) => {
-                self.leave_members_only(&victim.region).await?;
-                let problems = [format!("{victim} could not be replaced: {error:#}")];
-                return Ok(done(step, format!("{victim} was not replaced"), None, &problems));
-            }
-        };
-        self.publish_members().await?;
-        let problems = self.ready(std::slice::from_ref(&victim.region)).await;
-        let took = began.elapsed().as_millis();
-        Ok(done(
-            step,
-            format!("{victim} replaced by {newcomer} in {took} ms"),
-            None,
-            &problems,
-        ))
-    }
-
-    /// Kills and forgets nodes that a failed replacement left outside the Raft group, so that they do not
-    /// disturb later steps.
-    async fn leave_members_only(&mut self, region: &str) -> anyhow::Result<()> {
-        let leader = until("a leader", LEADER_WITHIN, || self.cluster.leader(region)).await?;
-        let members = self.cluster.status(&leader).await?.members;
-        for node in self.cluster.nodes_of(region) {
-            if members.iter().all(|member| member.node_id != node.id) {
-                self.cluster.kill(&node)?;
-                self.cluster.forget_node(&node)?;
-            }
-        }
-        self.publisher.publish(self.cluster)
     }
 
     async fn stop_region(&mut self, step: &Step, region: &str) -> anyhow::Result<FaultResult> {

@@ -97,15 +97,12 @@ impl Recovery<'_> {
     /// Fails with the request codes of every region that a step and those after it involve, so that one approval covers
     /// them all. `restore` is the restore that is due, whose node alone can verify its region's approvals.
     pub(super) async fn require_approvals(
-        &mut self,
+        &self,
         survey: &Survey,
         step: &Step,
         restore: Option<(&Node, &RebuildNodeRequest)>,
     ) -> Result<(), Failure> {
         let region = &step.region;
-        if self.approved.contains(region) {
-            return Ok(());
-        }
         let recovery = CheckApprovalRequest {
             recovery: Some(region.clone()),
             ..Default::default()
@@ -151,8 +148,6 @@ impl Recovery<'_> {
         let calls = calls
             .iter()
             .map(|(connection, check)| (connection, check.clone()));
-        Box::pin(approve::check_all(calls.collect())).await?;
-        self.approved.push(region.clone());
-        Ok(())
+        Box::pin(approve::check_all(calls.collect())).await
     }
 }

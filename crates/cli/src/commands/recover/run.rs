@@ -33,8 +33,6 @@ pub(super) struct Recovery<'r> {
     pub(super) answers: Vec<(String, Decision)>,
     /// The regions whose loss was accepted at the terminal.
     pub(super) accepted_losses: Vec<String>,
-    /// The regions whose recovery is known to have its approvals.
-    pub(super) approved: Vec<String>,
     /// What each restore recovers.
     pub(super) sources: Vec<Value>,
     pub(super) done: Vec<Step>,
@@ -56,7 +54,6 @@ impl<'r> Recovery<'r> {
             secrets: BTreeMap::new(),
             answers: Vec::new(),
             accepted_losses: Vec::new(),
-            approved: Vec::new(),
             sources: Vec::new(),
             done: Vec::new(),
             notes: Vec::new(),
@@ -73,7 +70,12 @@ impl<'r> Recovery<'r> {
     pub(super) async fn show_plan(&mut self) -> Result<Vec<Step>, Failure> {
         let survey = Survey::take(self.session).await?;
         if survey.plan.is_empty() {
-            say(self.session, "There is nothing to recover.")?;
+            let text = if survey.sites.iter().all(|site| !site.nodes.is_empty()) {
+                "There is nothing to recover."
+            } else {
+                "Some regions could not be queried. The others have nothing to recover."
+            };
+            say(self.session, text)?;
             return Ok(Vec::new());
         }
 

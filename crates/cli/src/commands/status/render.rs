@@ -63,7 +63,12 @@ pub(in crate::commands) fn plan(steps: &[Step]) -> String {
             (_, Some(decision)) => format!(" (your decision: {})", decision.option()),
             (_, None) => String::new(),
         };
-        lines.extend(wrap(&format!("{}. {}{remark}", index + 1, step.description)));
+        let number = format!("{:>3}. ", index + 1);
+        lines.extend(wrap_after(
+            &number,
+            "     ",
+            &format!("{}{remark}", step.description),
+        ));
     }
     lines.join("\n")
 }

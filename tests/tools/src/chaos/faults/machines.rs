@@ -1,4 +1,4 @@
-//! Faults of a node's machine: pauses, clock jumps, a full disk, failed syncs and flipped bits.
+//! Faults of a node's machine: pauses, clock jumps, a full or lost disk, failed syncs and flipped bits.
 
 use super::{FaultInjector, STOP_WITHIN, WORKING_WITHIN};
 use crate::bench::scale::folder_bytes;
@@ -15,7 +15,7 @@ use nix::sys::statvfs::statvfs;
 use rand::RngExt;
 use std::fs::{self, File};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::block_in_place;
 
 /// The minimum duration of a pause or a full disk: longer than a Raft election takes.
@@ -54,6 +54,43 @@ impl FaultInjector<'_> {
         tokio::time::sleep(step.held).await;
         fs::remove_file(file)?;
         Ok(format!("{victim} by {by} ms, and back"))
+    }
+
+    /// Starts a node without its data, and runs `kmsctl recover` until it is a voter again. The first run is killed.
+    pub(super) async fn wipe(&mut self, victim: &NodeName) -> anyhow::Result<String> {
+        let began = Instant::now();
+        block_in_place(|| self.cluster.kill(victim))?;
+        fs::remove_dir_all(self.cluster.node(victim).data())?;
+        start_node(self.cluster, victim)?;
+
+        let killed_after = Duration::from_millis(self.random.random_range(50..4_000));
+        let cluster = &*self.cluster;
+        let recover = || async {
+            let mut command = programs::command(&cluster.binaries().kmsctl);
+            command.arg("--config").arg(cluster.kmsctl_config());
+            command
+                .args(["recover", "--yes", "--disks-are-gone"])
+                .output()
+                .await
+        };
+        drop(tokio::time::timeout(killed_after, recover()).await);
+
+        // The command's exit status also covers what earlier faults have left for review.
+        until("the node to be a voter", WORKING_WITHIN, || async {
+            let output = recover().await?;
+            let status = cluster.status(victim).await?;
+            let mut voters = status.members.iter().filter(|member| member.voter);
+            anyhow::ensure!(
+                voters.any(|member| member.store_id == status.store_id),
+                "{output:?}"
+            );
+            Ok(())
+        })
+        .await?;
+        Ok(format!(
+            "{victim} recovered in {} ms",
+            began.elapsed().as_millis()
+        ))
     }
 
     /// Makes the node's syncs fail, checks that the node exits, and restarts it.

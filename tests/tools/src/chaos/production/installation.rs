@@ -31,6 +31,9 @@ pub(super) const WITNESS: &str = "ap-southeast-1";
 pub(super) const PROFILE: &str = "prod-us-east-1";
 pub(super) const SETUP: &str = "kmsctl setup topology.toml --out prod";
 pub(super) const APPLY: &str = "kmsctl setup apply topology.toml --out prod --yes --wait 15s";
+/// No loss is accepted, because none may occur.
+pub(super) const RECOVER: &str =
+    "kmsctl recover --yes --disks-are-gone --apply-revocations --keep-disputed returned";
 /// The prefix of the backups in the bucket.
 pub(super) const BACKUPS: &str = "backups";
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(20);

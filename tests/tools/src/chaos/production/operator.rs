@@ -2,7 +2,9 @@
 
 use super::application::Application;
 use super::credentials::{Credential, Grantee, kmip_ca};
-use super::installation::{APPLY, BACKUPS, Installation, SETUP, SITES, link_credentials, other_site};
+use super::installation::{
+    APPLY, BACKUPS, Installation, RECOVER, SETUP, SITES, link_credentials, other_site,
+};
 use super::journal::Journal;
 use super::plan::{Delay, Step, Task};
 use super::safe::Safe;
@@ -13,7 +15,6 @@ use crate::chaos::plan::one_of;
 use crate::chaos::traffic::kmip::KmipLoad;
 use anyhow::Context;
 use kms_harness::calls::SETTLED;
-use kms_harness::cluster::Endpoint;
 use kms_harness::files::write_private;
 use kms_harness::names::NodeName;
 use kms_harness::packet_filter::{start_all_nodes, start_node};
@@ -259,16 +260,19 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows docs/runbooks/lost-node.md.
+    /// Recovers a node that has lost its disk, or replaces a running one with a new machine.
     async fn replace_node(&mut self, region: &str) -> anyhow::Result<()> {
         let (old, before) = (self.some_node(region)?, self.installation.cluster());
-        let is_lost = self.random.random();
-        if is_lost {
+        if self.random.random() {
+            self.journal.note(&format!("{old} has lost its disk"));
             before.kill(&old)?;
+            fs::remove_dir_all(before.node(&old).data())?;
+            start_node(&before, &old)?;
+            return self.recover_from("add_node").await;
         }
+
         let new = self.installation.replace_in_topology(&old)?;
-        let state = if is_lost { "is lost" } else { "still runs" };
-        self.journal.note(&format!("{new} replaces {old}, which {state}"));
+        self.journal.note(&format!("{new} replaces {old}"));
         self.insist(SETUP).await?;
         self.installation.install_new(&new)?;
         start_node(&self.installation.cluster(), &new)?;
@@ -278,17 +282,33 @@ impl Operator {
         Ok(fs::remove_dir_all(before.node(&old).data())?)
     }
 
-    /// Follows docs/runbooks/lost-region.md, and then rotates a key, creates a key and uses grants at the successor.
+    /// Waits until the plan has `action`. Then runs `kmsctl recover`, kills it at a random moment, and repeats it.
+    async fn recover_from(&mut self, action: &str) -> anyhow::Result<()> {
+        until(action, SETTLED, || async {
+            let plan = status::plan(self).await?;
+            anyhow::ensure!(
+                plan.iter().any(|step| step.action == action),
+                "the plan lacks {action}"
+            );
+            Ok(())
+        })
+        .await?;
+
+        let moment = Duration::from_millis(self.random.random_range(50..6_000));
+        self.terminal.interrupt(RECOVER, moment).await;
+
+        // A problem that remains is left to the advice of status.
+        let unhealthy = ["something is failing"];
+        self.terminal.insist_unless(RECOVER, &unhealthy).await.map(drop)
+    }
+
+    /// Fails over from a site, and then rotates a key, creates a key and uses grants at the successor.
     async fn fail_over(&mut self, lost: &'static str) -> anyhow::Result<()> {
         let cluster = self.installation.cluster();
         self.journal.note(&format!("{lost} is down"));
         cluster.kill_all(&cluster.nodes_of(lost))?;
         let successor = other_site(lost);
-        let line =
-            format!("kmsctl -c {successor} disaster promote --lost {lost} --to {successor} --reason outage");
-        self.terminal
-            .insist_unless(&line, &["nothing is left to do"])
-            .await?;
+        self.recover_from("fail_over").await?;
 
         let messages = self.application.messages().clone();
         let first = messages.iter().find(|message| message.owner == lost);
@@ -317,40 +337,16 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows docs/runbooks/lost-disks.md until the site is fenced on three new nodes.
+    /// Fails over from a site, and starts its nodes again without their data.
     async fn restore(&mut self, region: &'static str) -> anyhow::Result<()> {
         self.fail_over(region).await?;
-        let before = self.installation.cluster();
-        let mut nodes = Vec::new();
-        for old in before.nodes_of(region) {
-            fs::remove_dir_all(before.node(&old).data())?;
-            nodes.push(self.installation.replace_in_topology(&old)?);
-        }
-        self.insist(SETUP).await?;
-        self.installation.update_clients()?;
-
+        self.journal.note(&format!("{region} has lost its disks"));
         let cluster = self.installation.cluster();
-        for (position, node) in nodes.iter().enumerate() {
-            self.installation.install_new(node)?;
-            let address = format!("localhost:{}", cluster.port(node, Endpoint::Raft));
-            if position == 0 {
-                let config = cluster.node(node).config();
-                let line = format!(
-                    "kmsd restore --config {} --raft-address {address} --from-newest",
-                    config.display()
-                );
-                self.terminal.insist_unless(&line, &["is not empty"]).await?;
-            }
-            start_node(&cluster, node)?;
-            if position > 0 {
-                self.insist(&format!(
-                    "kmsctl -c {region} region add-node {}={address}",
-                    node.id
-                ))
-                .await?;
-            }
+        for node in cluster.nodes_of(region) {
+            fs::remove_dir_all(cluster.node(&node).data())?;
+            start_node(&cluster, &node)?;
         }
-        Ok(())
+        self.recover_from("restore").await
     }
 
     /// Changes a running node's files so that they would not start it.

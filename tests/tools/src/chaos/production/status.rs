@@ -1,6 +1,6 @@
 //! Runs `kmsctl status`, and does what it says until it reports no problem.
 
-use super::installation::APPLY;
+use super::installation::{APPLY, RECOVER};
 use super::operator::{Operator, SHARES};
 use super::plan::Delay;
 use anyhow::{Context, bail, ensure};
@@ -19,19 +19,26 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(3);
 const OK_WITHIN: Duration = Duration::from_secs(240);
 
+/// The code of the problem that stands for a plan with steps left.
+const PLAN: &str = "plan";
+
 /// Status offers these commands as a last resort, and says what they give up.
-const LAST_RESORTS: [&str; 4] = [
-    "disaster promote",
-    "backup require off",
-    "backup adopt",
-    "--break-glass",
-];
+const LAST_RESORTS: [&str; 3] = ["backup require off", "backup adopt", "--break-glass"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Report {
     regions: Vec<Region>,
     problems: Vec<Problem>,
+    plan: Vec<PlannedStep>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct PlannedStep {
+    pub(super) action: String,
+    region: String,
+    description: String,
 }
 
 #[derive(Deserialize)]
@@ -108,7 +115,9 @@ pub(super) async fn await_ok(operator: &mut Operator, delay: Delay) -> anyhow::R
     let mut ok_since: Option<(Instant, Covered)> = None;
     let mut due_at: BTreeMap<(String, String), Instant> = BTreeMap::new();
     loop {
-        let Report { regions, problems } = report(operator).await?;
+        let Report {
+            regions, problems, ..
+        } = report(operator).await?;
         let has_had_time = notice.has_passed(&regions);
         due_at.retain(|(code, region), _| {
             problems
@@ -167,7 +176,24 @@ async fn report(operator: &Operator) -> anyhow::Result<Report> {
     let mut report: Report =
         report.with_context(|| format!("status failed: {}", String::from_utf8_lossy(&output.stderr)))?;
     report.problems.retain(|problem| !problem.ends_by_itself());
+
+    // Nodes that are down are started first, so that no site is failed over needlessly.
+    let needs_nodes = report.plan.iter().any(|step| step.action == "by_hand");
+    if let Some(step) = report.plan.first().filter(|_| !needs_nodes) {
+        report.problems.push(Problem {
+            code: PLAN.to_owned(),
+            severity: "warning".to_owned(),
+            region: step.region.clone(),
+            summary: step.description.replace('`', ""),
+            commands: Vec::new(),
+        });
+    }
     Ok(report)
+}
+
+/// Returns the steps that `kmsctl recover` would take.
+pub(super) async fn plan(operator: &Operator) -> anyhow::Result<Vec<PlannedStep>> {
+    Ok(report(operator).await?.plan)
 }
 
 /// Runs the commands that status prints for a problem, and then follows its advice.
@@ -178,7 +204,8 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
         .split('`')
         .filter(|part| part.starts_with("kmsctl -c "));
     for command in problem.commands.iter().map(String::as_str).chain(quoted) {
-        if LAST_RESORTS.iter().any(|words| command.contains(words)) {
+        let is_recovery = command.contains(" recover") || command.contains(" disaster ");
+        if is_recovery || LAST_RESORTS.iter().any(|words| command.contains(words)) {
             continue;
         }
         // These two prompt for secrets.
@@ -222,16 +249,7 @@ async fn follow(operator: &mut Operator, problem: &Problem) -> anyhow::Result<()
         "seals_differ" => vec![operator.add_shares(region)],
         "revocation_missing" => vec!["kmsctl certificates revoke topology.toml --out prod".to_owned()],
         "protection_incomplete" if !problem.summary.contains('`') => vec![APPLY.to_owned()],
-        "lost_revocations" => {
-            // Applying fails if an item needs a check by hand.
-            let command = format!("kmsctl -c {region} disaster revocations");
-            drop(operator.terminal.run(&format!("{command} apply --all")).await);
-            vec![format!("{command} discard --all")]
-        }
-        "settings_disputed" => vec![format!("kmsctl -c {region} disaster adopt --all-disputes")],
-        "rolled_back_changes" => ["adopt", "discard"]
-            .map(|verb| format!("kmsctl -c {region} disaster {verb} --all"))
-            .into(),
+        PLAN => vec![RECOVER.to_owned()],
         _ => Vec::new(),
     };
     for line in lines {

@@ -124,6 +124,12 @@ impl Terminal {
         self.attempt(line, None).await
     }
 
+    /// Runs a command, and kills it if it is still running after this time.
+    pub(super) async fn interrupt(&mut self, line: &str, after: Duration) {
+        // The journal has the outcome.
+        drop(self.attempt(line, Some(after)).await);
+    }
+
     async fn attempt(&mut self, line: &str, kill_after: Option<Duration>) -> anyhow::Result<String> {
         self.attempts += 1;
         let line = line.replace(ATTEMPT, &format!("{:05}", self.attempts));
