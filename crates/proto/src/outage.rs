@@ -10,7 +10,7 @@ pub const KMIP_DOUBT: &str = "KMIP objects";
 
 macro_rules! cause_codes {
     ($($(#[$doc:meta])+ $cause:ident = $code:literal,)+) => {
-        /// A kind of cause that the readiness report can find. `docs/runbooks/prepare.md` lists their fixes.
+        /// A kind of cause that the readiness report can find. `docs/operations/prepare.md` lists their fixes.
         #[derive(Clone, Copy, Debug, Eq, PartialEq)]
         pub enum CauseCode {
             $($(#[$doc])+ $cause,)+

@@ -17,7 +17,7 @@ use kms_proto::kms::v1::EnableKeyRequest;
 const FAILOVER: &str = include_str!("../../../docs/runbooks/lost-region.md");
 const FAILBACK: &str = include_str!("../../../docs/runbooks/failback.md");
 const ABANDON: &str = include_str!("../../../docs/runbooks/abandon-region.md");
-const RECREATE: &str = include_str!("../../../docs/runbooks/recreate-region.md");
+const RECREATE: &str = include_str!("../../../docs/operations/recreate-region.md");
 const BREAK_GLASS: &str = include_str!("../../../docs/runbooks/break-glass.md");
 const SPLIT_BRAIN: &str = include_str!("../../../docs/runbooks/split-brain.md");
 

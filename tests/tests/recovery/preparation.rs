@@ -66,7 +66,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
         .to_string();
     assert!(error.contains("is a replica in this region"), "{error}");
 
-    let page = include_str!("../../../docs/runbooks/prepare.md").replace("KEY_ID", &key);
+    let page = include_str!("../../../docs/operations/prepare.md").replace("KEY_ID", &key);
     documented_commands::run(&cluster, &page, "## 1. Check the council").await?;
     let linked =
         documented_commands::run(&cluster, &page, "## 3. Replicate and link any multi-Region keys").await?;

@@ -58,7 +58,7 @@ impl AdminCall {
             if is_independent && self.is_running(&region) {
                 return Err(KmsError::Validation(format!(
                     "{region} has left the council but still runs, and would lose the keys that exist only there: \
-                     run `kmsctl council admit {region}` and then retire it (docs/runbooks/retire-site.md), or stop \
+                     run `kmsctl council admit {region}` and then retire it (docs/operations/retire-site.md), or stop \
                      its nodes to give those keys up"
                 ))
                 .into());

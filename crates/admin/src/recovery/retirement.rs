@@ -96,7 +96,7 @@ impl AdminCall {
         Err(invalid(if is_running {
             format!(
                 "{region} still manages {keys} and {accounts}, which could neither change nor fail over without \
-                 it: retire it instead (docs/runbooks/retire-site.md), or fail over first (`kmsctl disaster \
+                 it: retire it instead (docs/operations/retire-site.md), or fail over first (`kmsctl disaster \
                  promote --lost {region} --although-it-answers`)"
             )
         } else {
@@ -190,7 +190,7 @@ impl AdminCall {
                 && (has_delivered || is_late)
             {
                 return Err(invalid(format!(
-                    "{} would be lost with {region}, such as {}: follow docs/runbooks/retire-site.md, or pass \
+                    "{} would be lost with {region}, such as {}: follow docs/operations/retire-site.md, or pass \
                      --accept-loss",
                     count(inventory.stranded_key_count, "key"),
                     key.key_id
@@ -250,7 +250,7 @@ fn explain_retirement(region: &RegionName, error: OperationError) -> OperationEr
     let explain = |text: String| {
         format!(
             "{text}. {region} is retiring: it creates no keys, and its callers stay at its partners until you repeat \
-             this command or undo the retirement (docs/runbooks/retire-site.md#undo)"
+             this command or undo the retirement (docs/operations/retire-site.md#undo)"
         )
     };
 

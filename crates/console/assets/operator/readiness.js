@@ -90,7 +90,7 @@ export async function readinessPage() {
  * @param {Status} status
  */
 function reportView({ Lost, To, Samples, Truncated, Findings }, status) {
-  const manual = h("p", {}, runbook("docs/runbooks/prepare.md"));
+  const manual = h("p", {}, runbook("docs/operations/prepare.md"));
   if (Findings.length === 0) {
     const text = h("p", {}, `Both regions decided ${count(Samples, "sample call")} alike.`);
     return notice("ok", `${To} is ready to stand in for ${Lost}`, text, manual);

@@ -210,7 +210,7 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
             .runbook("docs/runbooks/abandon-region.md")
             .advice("It has missed revocations, and cannot rejoin with these disks. Stop its nodes."),
         Some("NOT_ADMITTED") => problem("it was recreated empty, and the council has not admitted it")
-            .runbook("docs/runbooks/recreate-region.md")
+            .runbook("docs/operations/recreate-region.md")
             .advice(
                 "Run `kmsctl setup apply` again. Without a topology file, pair it with every region, and run \
                  `kmsctl council admit` in one of them.",

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 const SETUP: &str = "kmsctl setup topology.toml --out prod";
 const APPLY: &str = "kmsctl setup apply topology.toml --out prod";
-const RUNBOOK: &str = include_str!("../../../../docs/runbooks/retire-site.md");
+const RUNBOOK: &str = include_str!("../../../../docs/operations/retire-site.md");
 
 /// Runs the command `$retire` with its approvals, and kills it after the failover.
 const INTERRUPT: &str = r"

@@ -15,9 +15,9 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::fs;
 
-pub(super) const ADD_REGION: &str = include_str!("../../../../docs/runbooks/add-region.md");
+pub(super) const ADD_REGION: &str = include_str!("../../../../docs/operations/add-region.md");
 const LOST_NODE: &str = include_str!("../../../../docs/runbooks/lost-node.md");
-const MOVE_REGION: &str = include_str!("../../../../docs/runbooks/move-region.md");
+const MOVE_REGION: &str = include_str!("../../../../docs/operations/move-region.md");
 
 const SETUP: &str = "kmsctl setup topology.toml --out prod";
 const APPLY: &str = "kmsctl setup apply topology.toml --out prod";

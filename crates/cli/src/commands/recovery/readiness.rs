@@ -29,7 +29,7 @@ const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 #[command(after_help = "\
 This changes nothing. Both regions must be up, and each needs a context with its name and the role auditor
-or operator. The exit code is 10 if anything is listed. See docs/runbooks/prepare.md.
+or operator. The exit code is 10 if anything is listed. See docs/operations/prepare.md.
 
 Example:
   kmsctl disaster readiness --lost us-east-1 --to eu-west-1")]

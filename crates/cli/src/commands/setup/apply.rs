@@ -29,7 +29,7 @@ PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml.
 
 It asks before it adds, moves or removes nodes of an existing region, or stops requiring backups. Without a
 terminal or --yes, it only warns. It retires a site that has left PLAN only if --retire names it, and you confirm
-(docs/runbooks/retire-site.md).
+(docs/operations/retire-site.md).
 
 It ends with the steps that remain, such as restarting a node (docs/operations/changes.md). It then exits with
 status 5 only if a file, pkcs11 or kms seal does not open, or if the topology has approvals = true or

@@ -272,7 +272,7 @@ impl<'a> Site<'a> {
         }
         refuse(
             &format!("cannot retire {}: {}", self.name, losses.join("\n")),
-            "Follow docs/runbooks/retire-site.md, or add --accept-loss to give these keys up.",
+            "Follow docs/operations/retire-site.md, or add --accept-loss to give these keys up.",
         )
     }
 
