@@ -17,7 +17,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.instance }} of {{ $labels.region }} is down."
-          runbook: "Read the end of its log, and start it. If its disk is gone, replace the node: docs/runbooks/lost-node.md."
+          runbook: "Read the end of its log, and start it. If its disk is gone, start it empty and run `kmsctl recover`: docs/runbooks/recover.md."
       - alert: KmsNodeNotServing
         expr: kms_serving == 0
         for: 1m
@@ -73,14 +73,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No node of {{ $labels.region }} is serving requests."
-          runbook: "Start the nodes that are down: a majority restores service. Do not remove any node. If most disks are gone: docs/runbooks/lost-disks.md."
+          runbook: "Start the nodes that are down: a majority restores service. Do not remove any node. If most disks are gone, start those nodes empty and run `kmsctl recover`: docs/runbooks/recover.md."
       - alert: KmsRegionLeaderless
         expr: sum by (region) (kms_raft_leads) != 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.region }} has no leader, or more than one node claims to be the leader."
-          runbook: "Check that a majority of the nodes is up and can reach each other's raft addresses: docs/runbooks/lost-quorum.md."
+          runbook: "Check that a majority of the nodes is up and can reach each other's raft addresses: docs/runbooks/recover.md."
       - alert: KmsNodeBehind
         expr: max by (region) (kms_raft_applied_index) - on (region) group_right () kms_raft_applied_index > 1000
         for: 5m
@@ -101,7 +101,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The data disk or the audit disk of {{ $labels.instance }} is slow or hangs."
-          runbook: "Check the disk and the kernel's log. If the disk is failing, replace the node: docs/runbooks/lost-node.md."
+          runbook: "Check the disk and the kernel's log. If the disk is failing, replace it and run `kmsctl recover`: docs/runbooks/recover.md."
       - alert: KmsRotationWaiting
         expr: max by (region) (kms_rotation_waiting) == 1
         for: 1h
@@ -180,7 +180,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.region }} has not reached {{ $labels.peer }} for {{ $value | humanizeDuration }}."
-          runbook: "Encrypt and Decrypt still work in {{ $labels.region }}, but keys whose primary is in {{ $labels.peer }} cannot be changed. `kmsctl status` shows whether and how to fail over: docs/runbooks/lost-region.md."
+          runbook: "Encrypt and Decrypt still work in {{ $labels.region }}, but keys whose primary is in {{ $labels.peer }} cannot be changed. `kmsctl status` shows whether and how to fail over: docs/runbooks/recover.md."
       - alert: KmsCouncilMissing
         expr: max by (region) (kms_council_resolution) == 0 and max by (region) (kms_peer_regions) > 0
         for: 1h
@@ -194,14 +194,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A peer of {{ $labels.region }} was failed over and has not returned."
-          runbook: "Start the lost region, restore it, or dismiss it from the council: docs/runbooks/lost-region.md."
+          runbook: "Start the lost region, empty if its disks are gone, and run `kmsctl recover`: docs/runbooks/recover.md."
       - alert: KmsSplitBrain
         expr: max by (region) (kms_split_brain_peers) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "Split brain: {{ $labels.region }} and another region can both act as primary for the same keys."
-          runbook: "`kmsctl status` prints the `disaster settle` command that resolves it: docs/runbooks/split-brain.md."
+          runbook: "`kmsctl status` prints the `disaster settle` command that resolves it: docs/runbooks/break-glass.md."
       - alert: KmsKeyStoreUnavailable
         expr: kms_key_stores_unavailable > 0
         for: 1m
@@ -229,7 +229,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Keys in {{ $labels.region }} have no primary after a failover (count: {{ $value }})."
-          runbook: "`kmsctl disaster promote --lost REGION --dry-run --keys` lists them. Cancel the deletion of a copy, or import its key material: docs/runbooks/lost-region.md."
+          runbook: "`kmsctl disaster promote --lost REGION --dry-run --keys` lists them. Cancel the deletion of a copy, or import its key material: docs/operations/recovery-steps.md."
       - alert: KmsKmipObjectProblems
         expr: max by (region) (kms_kmip_objects_with_problems) > 0
         for: 5m
@@ -243,28 +243,28 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Resources in {{ $labels.region }} have disputed settings, which can deny calls (count: {{ $value }})."
-          runbook: "`kmsctl -c {{ $labels.region }} disaster review` shows both values: docs/runbooks/failback.md."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster review` shows both values: docs/runbooks/recover.md."
       - alert: KmsChangesUndone
         expr: max by (region) (kms_undone_changes) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "A failover rolled back changes that {{ $labels.region }} had made to keys (count: {{ $value }})."
-          runbook: "`kmsctl -c {{ $labels.region }} disaster review` lists them. Resolve them with `disaster adopt` or `disaster discard`: docs/runbooks/failback.md."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster review` lists them. Resolve them with `disaster adopt` or `disaster discard`: docs/operations/recovery-steps.md."
       - alert: KmsRevocationsLost
         expr: max by (region) (kms_lost_revocations) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "A restore of {{ $labels.region }} has undone revocations (count: {{ $value }})."
-          runbook: "`kmsctl -c {{ $labels.region }} disaster revocations list` shows them. Apply or discard each: docs/runbooks/lost-disks.md."
+          runbook: "`kmsctl -c {{ $labels.region }} disaster revocations list` shows them. `kmsctl recover` applies them: docs/runbooks/recover.md."
       - alert: KmsRegionFenced
         expr: max by (region) (kms_region_fenced) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.region }} is fenced after a restore or rollback, and rejects all cryptographic requests."
-          runbook: "`kmsctl status` prints the remaining steps: docs/runbooks/lost-disks.md."
+          runbook: "`kmsctl recover` takes the remaining steps: docs/runbooks/recover.md."
       # The limit is two backup intervals, or two days in a region that exports no interval.
       - alert: KmsBackupOld
         expr: >-

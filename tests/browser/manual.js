@@ -33,8 +33,8 @@ async function checkSearch(page) {
   await page.getByRole("button", { name: "Toggle Searchbar" }).click();
   await page.getByRole("searchbox").pressSequentially("split brain");
 
-  await page.locator('#mdbook-searchresults a[href*="runbooks/split-brain.html"]').first().click();
-  await page.waitForURL(/runbooks\/split-brain\.html/);
+  await page.locator('#mdbook-searchresults a[href*="runbooks/break-glass.html"]').first().click();
+  await page.waitForURL(/runbooks\/break-glass\.html/);
 }
 
 const browser = await launchChromium();

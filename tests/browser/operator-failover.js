@@ -37,8 +37,8 @@ await scenario(async (tools) => {
     await see(cardOf(page, "Diagnosis"), `disaster promote --lost ${LOST}`);
     await page.getByRole("img", { name: /No contact.*No contact/ }).waitFor();
     await check(page, "operator-overview-lost");
-    const runbook = page.getByRole("link", { name: "docs/runbooks/lost-region.md" }).first();
-    assert.match(await runbook.evaluate(async (link) => (await fetch(link.href)).text()), /disaster promote/);
+    const runbook = page.getByRole("link", { name: "docs/runbooks/recover.md" }).first();
+    assert.match(await runbook.evaluate(async (link) => (await fetch(link.href)).text()), /kmsctl recover/);
     await press("link", "Replication");
     await see(cardOf(page, "Council"), "Cannot vote");
     await check(page, "operator-replication-lost");

@@ -40,7 +40,7 @@ macro_rules! catalog {
 
 catalog! {
     /// Two regions both act as primary after a break-glass failover.
-    SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/split-brain";
+    SplitBrain = "split_brain", "kms_split_brain_peers", "KmsSplitBrain", "runbooks/break-glass";
     /// A region or a node is too old for this release, or the observer is older than a node.
     UpgradeRequired = "upgrade_required", "kms_newest_feature_level", "KmsVersionsDiffer", "operations/upgrades";
     /// The certificate of a listener, a CA or a person has expired or expires soon.
@@ -48,17 +48,17 @@ catalog! {
         "kms_certificate_expires_timestamp_seconds", "KmsCertificateExpires", "operations/certificates";
     /// Neither the observer nor any peer that was queried reaches the region.
     RegionUnreachable = "region_unreachable",
-        "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/lost-region";
+        "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/recover";
     /// A node is waiting for a seal to open.
     NodeSealed = "node_sealed", "kms_sealed", "KmsNodeSealed", "runbooks/sealed-node";
     /// Some nodes respond, but none of them is in contact with a majority.
-    NoQuorum = "no_quorum", "kms_raft_leads", "KmsRegionLeaderless", "runbooks/lost-quorum";
+    NoQuorum = "no_quorum", "kms_raft_leads", "KmsRegionLeaderless", "runbooks/recover";
     /// The nodes that respond have empty data folders.
     NotBootstrapped = "not_bootstrapped", "kms_serving", "KmsRegionDown", "operations/setup";
     /// A restore has undone revocations that no operator has applied or discarded yet.
-    LostRevocations = "lost_revocations", "kms_lost_revocations", "KmsRevocationsLost", "runbooks/lost-disks";
+    LostRevocations = "lost_revocations", "kms_lost_revocations", "KmsRevocationsLost", "runbooks/recover";
     /// The region was restored or rolled back, and may not use its keys yet.
-    Fenced = "fenced", "kms_region_fenced", "KmsRegionFenced", "runbooks/lost-disks";
+    Fenced = "fenced", "kms_region_fenced", "KmsRegionFenced", "runbooks/recover";
     /// A context has no usable operator certificate, or a certificate was rejected.
     AccessDenied = "access_denied",
         "kms_connections_refused_total", "KmsConnectionsRefused", "operations/certificates";
@@ -68,7 +68,7 @@ catalog! {
     PeerLinkDown = "peer_link_down",
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "operations/monitoring";
     /// The council has declared the region lost, and it has not returned.
-    FailedOver = "failed_over", "kms_lost_regions", "KmsRegionFailedOver", "runbooks/lost-region";
+    FailedOver = "failed_over", "kms_lost_regions", "KmsRegionFailedOver", "runbooks/recover";
     /// A stand-in partner may have revocations that the region lacks.
     RevocationsUnchecked = "revocations_unchecked",
         "kms_partners_unchecked", "KmsRevocationsUnchecked", "guides/one-endpoint";
@@ -93,13 +93,13 @@ catalog! {
     /// The leader's entries do not reach nodes that respond.
     LogStalled = "log_stalled", "kms_raft_stalled", "KmsLogStalled", "operations/monitoring";
     /// A node of a region that has quorum does not respond.
-    NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/lost-node";
+    NodeDown = "node_down", "up", "KmsNodeDown", "runbooks/recover";
     /// A running node's files would not start it again.
     RestartWouldFail = "restart_would_fail", "kms_restart_problems", "KmsRestartWouldFail", "operations/monitoring";
     /// A region is not as the topology file declares.
     TopologyDiffers = "topology_differs", "kms_config_unloaded_sections", "KmsRestartPending", "operations/changes";
     /// A node responds to operators, but rejects callers.
-    NodeNotServing = "node_not_serving", "kms_serving", "KmsNodeNotServing", "runbooks/lost-node";
+    NodeNotServing = "node_not_serving", "kms_serving", "KmsNodeNotServing", "runbooks/recover";
     /// A custom key store has failed, or a node reaches none of its HSMs, or not its proxy.
     KeyStoreUnavailable = "key_store_unavailable",
         "kms_key_stores_unavailable", "KmsKeyStoreUnavailable", "guides/hsm-key-stores";
@@ -116,13 +116,13 @@ catalog! {
         "kms_pending_deletion_calls_total", "KmsDeletingNeededKey", "operations/monitoring";
     /// After a failover, no copy of some keys could become primary.
     KeysWithoutPrimary = "keys_without_primary",
-        "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/lost-region";
+        "kms_keys_without_primary", "KmsKeysWithoutPrimary", "runbooks/recover";
     /// A returning region had other values for some settings, and nobody has chosen yet.
     SettingsDisputed = "settings_disputed",
-        "kms_disputed_resources", "KmsSettingsDisputed", "runbooks/failback";
+        "kms_disputed_resources", "KmsSettingsDisputed", "runbooks/recover";
     /// A failover rolled back changes that no operator has reviewed yet.
     RolledBackChanges = "rolled_back_changes",
-        "kms_undone_changes", "KmsChangesUndone", "runbooks/failback";
+        "kms_undone_changes", "KmsChangesUndone", "runbooks/recover";
     /// A peer that is up has not acknowledged changes.
     ReplicationLag = "replication_lag",
         "kms_replication_outbox_rows", "KmsPeerRegionBehind", "operations/monitoring";

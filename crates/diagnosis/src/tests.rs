@@ -273,7 +273,7 @@ fn empty_region_that_peers_know_points_to_restore() {
     world.silence(EU, US, 60_000);
     world.silence(AP, US, 60_000);
     let report = world.expect(&[(Kind::NotBootstrapped, Failing, US)]);
-    assert_eq!(report.problems[0].runbook, "docs/runbooks/lost-disks.md");
+    assert_eq!(report.problems[0].runbook, "docs/runbooks/recover.md");
 }
 
 #[test]

@@ -92,7 +92,7 @@ pub struct Config {
     /// The region this node belongs to.
     #[serde(deserialize_with = "parsed")]
     pub region: RegionName,
-    /// The node's id within its region, starting at 1. The id of a removed node is never reused.
+    /// The node's id within its region, starting at 1. Only `kmsctl recover` reuses the id of a removed node.
     pub node_id: NodeId,
     /// Development or production mode.
     pub mode: Mode,

@@ -5,7 +5,7 @@
 # The name of the installation, and of this region. Both are required.
 cluster: ""
 region: ""
-# The node id of each pod, starting with pod 0. A new disk needs an id that the region has never used.
+# The node id of each pod, starting with pod 0. Only `kmsctl recover` adds a new disk under an old id.
 nodeIds: [1, 2, 3]
 clusterDomain: cluster.local
 # The NAMESPACE/RELEASE whose DNS names the certificates carry. If it is set, other releases are refused.

@@ -1,4 +1,4 @@
-//! Replaces nodes as docs/runbooks/lost-node.md describes: the old id is removed permanently, and a node with
+//! Replaces nodes as docs/operations/recovery-steps.md describes: the old id is removed permanently, and a node with
 //! a new id joins.
 
 use crate::calls::SETTLED;

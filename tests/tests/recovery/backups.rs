@@ -40,7 +40,8 @@ use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const RUNBOOK: &str = include_str!("../../../docs/runbooks/lost-disks.md");
+const RUNBOOK: &str = include_str!("../../../docs/operations/recovery-steps.md");
+const RECOVER: &str = include_str!("../../../docs/runbooks/recover.md");
 
 const LOST: &str = "us-east-1";
 const OTHER: &str = "eu-west-1";
@@ -276,7 +277,7 @@ async fn region_is_restored_from_one_surviving_disk() -> anyhow::Result<()> {
     cluster.start(&first)?;
     cluster.region_ready(LOST).await?;
     check_fenced(&cluster, LOST, &key).await?;
-    run(&cluster, &page, "### A single region").await?;
+    run(&cluster, &page, "### Lift the fence of a single region").await?;
     assert_eq!(decrypt(&mut any_kms(&cluster, LOST)?, &kept).await?, b"kept");
     cluster.passed();
     Ok(())

@@ -1,11 +1,11 @@
-//! The runbooks for a lost region work as printed: failover, failback, abandonment, recreation and split
+//! The single commands for a lost region work as printed: failover, failback, abandonment, recreation and split
 //! brain.
 
 use kms_harness::calls::{
     CALL, SETTLED, any_kms, create_key, describe, enabled, encrypt, replicate, reported,
 };
 use kms_harness::cluster::Cluster;
-use kms_harness::documented_commands::run;
+use kms_harness::documented_commands::{run, run_line};
 use kms_harness::failover::{LOST, SUCCESSOR, THIRD, primary, wait_until_unreachable};
 use kms_harness::ledger::{decrypt, within};
 use kms_harness::operators::enable_approvals;
@@ -14,12 +14,11 @@ use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
 use kms_proto::kms::v1::EnableKeyRequest;
 
-const FAILOVER: &str = include_str!("../../../docs/runbooks/lost-region.md");
-const FAILBACK: &str = include_str!("../../../docs/runbooks/failback.md");
+const STEPS: &str = include_str!("../../../docs/operations/recovery-steps.md");
+const RECOVER: &str = include_str!("../../../docs/runbooks/recover.md");
 const ABANDON: &str = include_str!("../../../docs/runbooks/abandon-region.md");
 const RECREATE: &str = include_str!("../../../docs/operations/recreate-region.md");
 const BREAK_GLASS: &str = include_str!("../../../docs/runbooks/break-glass.md");
-const SPLIT_BRAIN: &str = include_str!("../../../docs/runbooks/split-brain.md");
 
 /// Waits until `region` reports that the primary of `key` is in `expected`.
 async fn wait_for_primary(cluster: &Cluster, region: &str, key: &str, expected: &str) -> anyhow::Result<()> {
@@ -59,21 +58,21 @@ async fn runbooks_fail_over_fail_back_abandon_and_recreate() -> anyhow::Result<(
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     wait_until_unreachable(&cluster).await?;
-    run(&cluster, FAILOVER, "## 2. Confirm the outage").await?;
-    let output = run(&cluster, FAILOVER, "## 3. Preview the failover").await?;
+    let output = run_line(&cluster, "kmsctl status", "", "FAILING")?;
+    assert!(output.contains("region_unreachable"), "{output}");
+    let output = run(&cluster, STEPS, "### Preview a failover").await?;
     assert!(output.contains("1 key would fail over"), "{output}");
-    run(&cluster, FAILOVER, "## 4. Fail over").await?;
+    run(&cluster, STEPS, "### Fail over").await?;
     assert_eq!(primary(&cluster, SUCCESSOR, &key).await?, SUCCESSOR);
-    run(&cluster, FAILOVER, "## 5. Check the access keys").await?;
-    let output = run(&cluster, FAILOVER, "## Verify").await?;
+    run_line(&cluster, "kmsctl -c eu-west-1 access-keys list", "", "")?;
+    let output = run_line(&cluster, "kmsctl -c eu-west-1 disaster status", "", "")?;
     assert!(output.contains("INC-4211"), "{output}");
 
     cluster.start(&cluster.nodes_of(LOST)[0])?;
     cluster.region_ready(LOST).await?;
-    run(&cluster, FAILBACK, "## 1. Start the region").await?;
-    run(&cluster, FAILBACK, "## 2. Move the primaries back").await?;
-    run(&cluster, FAILBACK, "## 3. Review the rolled-back changes").await?;
-    run(&cluster, FAILBACK, "## Verify").await?;
+    run(&cluster, STEPS, "### Fail back").await?;
+    run(&cluster, STEPS, "### Review rolled-back changes").await?;
+    run(&cluster, RECOVER, "## Verify").await?;
     wait_for_primary(&cluster, SUCCESSOR, &key, LOST).await?;
 
     cluster.kill_all(&cluster.nodes_of(LOST))?;
@@ -129,19 +128,17 @@ async fn runbooks_break_glass_and_resolve_the_split_brain() -> anyhow::Result<()
 
     links.cut_off(LOST);
     wait_until_unreachable(&cluster).await?;
-    run(&cluster, BREAK_GLASS, "## 1. Preview the failover").await?;
-    run(&cluster, BREAK_GLASS, "## 2. Fail over with two operators").await?;
-    run(&cluster, BREAK_GLASS, "## Verify").await?;
+    run(&cluster, BREAK_GLASS, "### If the other regions still run").await?;
     for region in [LOST, SUCCESSOR] {
         assert_eq!(primary(&cluster, region, &key).await?, region);
     }
 
     links.repair(LOST);
     reported(&cluster, "split_brain", LOST).await?;
-    run(&cluster, SPLIT_BRAIN, "## 1. Identify the sides").await?;
-    run(&cluster, SPLIT_BRAIN, "## 2. Settle").await?;
-    run(&cluster, SPLIT_BRAIN, "## 3. Review what was rolled back").await?;
-    run(&cluster, SPLIT_BRAIN, "## Verify").await?;
+    run(&cluster, BREAK_GLASS, "### 1. Identify the sides").await?;
+    run(&cluster, BREAK_GLASS, "### 2. Settle").await?;
+    run(&cluster, BREAK_GLASS, "### 3. Review what was rolled back").await?;
+    run(&cluster, BREAK_GLASS, "### 4. Verify").await?;
     wait_for_primary(&cluster, LOST, &key, SUCCESSOR).await?;
     cluster.passed();
     Ok(())

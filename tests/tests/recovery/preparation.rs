@@ -15,7 +15,7 @@ use kms_harness::wait::until;
 async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result<()> {
     let cluster = TestCluster::start("prepared", &THREE_REGIONS, 1).await?;
     let links = RegionLinks::between(&cluster).await?;
-    // The runbook asks for a region that is no account's home.
+    // Without `--move-accounts`, the drill needs a region that is no account's home.
     cluster.kmsctl(&["-c", THIRD, "accounts", "create", ACCOUNT, "--name", "first"])?;
     let user = format!("arn:aws:iam::{ACCOUNT}:user/administrator");
     enable_approvals_with(
@@ -81,10 +81,7 @@ async fn linked_key_follows_its_primary_and_survives_a_drill() -> anyhow::Result
     let status = documented_commands::run(&cluster, &page, "## Verify").await?;
     assert!(status.contains("LINKED"), "{status}");
 
-    let page = include_str!("../../../docs/runbooks/drill.md");
-    documented_commands::run(&cluster, page, "## 1. Preview the failover").await?;
-    let drilled = documented_commands::run(&cluster, page, "## 2. Run the drill").await?;
-    documented_commands::run(&cluster, page, "## Verify").await?;
+    let drilled = documented_commands::run(&cluster, &page, "## Run a drill").await?;
     let drilled = drilled
         .split_whitespace()
         .collect::<Vec<_>>()

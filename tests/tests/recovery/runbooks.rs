@@ -1,10 +1,10 @@
-//! The runbooks for a lost quorum, node or replica, and for a leaked credential, work as printed.
+//! The single commands for a lost quorum, node or replica, and the runbook for a leaked credential, work as printed.
 
 use crate::recovery::backups::revocations::{may_list, new_caller};
 use kms_harness::audit::wait_until_node_2_is_witnessed;
 use kms_harness::calls::{SETTLED, any_kms, create_key, enabled, encrypt, replicate, reported};
 use kms_harness::cluster::ACCOUNT;
-use kms_harness::documented_commands::run;
+use kms_harness::documented_commands::{run, run_line};
 use kms_harness::failover::wait_until_unreachable;
 use kms_harness::ledger::decrypt;
 use kms_harness::operators::enable_approvals;
@@ -16,8 +16,8 @@ use kms_proto::kms::v1::RotateKeyOnDemandRequest;
 
 const REGION: &str = "us-east-1";
 
-const LOST_QUORUM: &str = include_str!("../../../docs/runbooks/lost-quorum.md");
-const LOST_NODE: &str = include_str!("../../../docs/runbooks/lost-node.md");
+const STEPS: &str = include_str!("../../../docs/operations/recovery-steps.md");
+const RECOVER: &str = include_str!("../../../docs/runbooks/recover.md");
 const LEAKED_CREDENTIAL: &str = include_str!("../../../docs/runbooks/leaked-credential.md");
 
 /// Nodes 2 and 3 fail. Node 3 returns, and node 2 is replaced without `kmsctl setup apply`.
@@ -34,17 +34,19 @@ async fn runbooks_regain_the_quorum_and_replace_a_node() -> anyhow::Result<()> {
 
     cluster.kill_all(&nodes[1..])?;
     reported(&cluster, "no_quorum", REGION).await?;
-    run(&cluster, LOST_QUORUM, "## 1. Find the missing nodes").await?;
+    let status = run_line(&cluster, "kmsctl status", "", "FAILING")?;
+    assert!(status.contains("has no quorum"), "{status}");
+    run_line(&cluster, "kmsctl -c us-east-1 region status", "", "")?;
     cluster.start(&nodes[2])?;
-    run(&cluster, LOST_QUORUM, "## Verify").await?;
+    run(&cluster, RECOVER, "## Verify").await?;
 
-    run(&cluster, LOST_NODE, "## Before you start").await?;
+    run_line(&cluster, "kmsctl -c us-east-1 region status", "", "")?;
     cluster.forget_node(&nodes[1])?;
     let new_node = start_new_node(&mut cluster, REGION).await?;
-    let page = LOST_NODE.replace("us-4.example.com:7103", &raft_address(&cluster, &new_node));
-    run(&cluster, &page, "## If other nodes are down").await?;
-    run(&cluster, &page, "## 5. Acknowledge the lost audit trail").await?;
-    let status = run(&cluster, &page, "## Verify").await?;
+    let page = STEPS.replace("us-4.example.com:7103", &raft_address(&cluster, &new_node));
+    run(&cluster, &page, "### If other nodes are down").await?;
+    run(&cluster, &page, "### Acknowledge a lost audit trail").await?;
+    let status = run(&cluster, RECOVER, "## Verify").await?;
     assert!(status.contains("3/3"), "{status}");
     cluster.region_ready(REGION).await?;
     assert_eq!(decrypt(&mut cluster.kms(&new_node)?, &ciphertext).await?, b"kept");
@@ -82,10 +84,7 @@ async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runbook_completes_a_rotation_without_a_lost_replica() -> anyhow::Result<()> {
-    let (page, primary) = (
-        include_str!("../../../docs/runbooks/lost-replica.md"),
-        "eu-west-1",
-    );
+    let primary = "eu-west-1";
     let cluster = TestCluster::start("page-replica", &THREE_REGIONS, 1).await?;
     enable_approvals(&cluster).await?;
     let key = create_key(&mut any_kms(&cluster, primary)?, true).await?;
@@ -97,15 +96,12 @@ async fn runbook_completes_a_rotation_without_a_lost_replica() -> anyhow::Result
     any_kms(&cluster, primary)?
         .rotate_key_on_demand(RotateKeyOnDemandRequest { key_id: key })
         .await?;
-    assert!(
-        run(&cluster, page, "## 1. Find the replica")
-            .await?
-            .contains("pending")
-    );
+    let rotations = || run_line(&cluster, "kmsctl -c eu-west-1 replication status", "", "");
+    assert!(rotations()?.contains("pending"));
     wait_until_unreachable(&cluster).await?;
-    run(&cluster, page, "## 2. Exclude or abandon it").await?;
+    run(&cluster, STEPS, "## Rotate without a replica").await?;
     until("the rotation", SETTLED, || async {
-        let status = run(&cluster, page, "## 1. Find the replica").await?;
+        let status = rotations()?;
         anyhow::ensure!(!status.contains("pending"), "{status}");
         Ok(())
     })

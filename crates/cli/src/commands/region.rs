@@ -78,7 +78,7 @@ Example:
         #[arg(value_name = "ID=HOST:PORT", value_parser = parse::member)]
         node: NodeAddress,
     },
-    /// Permanently remove a node; its ID and its disk cannot be used again
+    /// Remove a node; its disk can never rejoin, and its ID only through `kmsctl recover`
     RemoveNode {
         /// ID of the node to remove
         node_id: u64,

@@ -1,4 +1,4 @@
-// The guided failback, which follows docs/runbooks/failback.md and split-brain.md. Each step reads its state
+// The guided failback, which follows docs/runbooks/recover.md and break-glass.md. Each step reads its state
 // from the cluster, so the guide can be left and continued at any time.
 
 /** @import { Region, Status } from "../../types/operator.js" */
@@ -167,7 +167,7 @@ function startView(status, name) {
         "p",
         { class: "muted" },
         "If its disks are gone, restore it first. ",
-        runbook("docs/runbooks/lost-disks.md"),
+        runbook("docs/runbooks/recover.md"),
       ),
     ],
   ];
@@ -201,7 +201,7 @@ function splitBrainView(status, region) {
       "div",
       { class: "row" },
       button(`Keep the decisions of ${kept.Region}`, settle, { kind: "danger" }),
-      runbook("docs/runbooks/split-brain.md"),
+      runbook("docs/runbooks/break-glass.md"),
     ),
     command(line),
   ];

@@ -1,4 +1,4 @@
-// The guided failover, which follows docs/runbooks/lost-region.md and break-glass.md.
+// The guided failover, which follows docs/runbooks/recover.md and break-glass.md.
 
 /** @import { Child } from "../shared/dom.js" */
 /** @import { Page } from "../shared/router.js" */

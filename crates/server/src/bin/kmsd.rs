@@ -80,7 +80,7 @@ enum Command {
     },
     /// Restore a region into one node's empty data folder, from a backup or from a surviving node's disk
     ///
-    /// Add the other nodes afterwards. See docs/runbooks/lost-disks.md.
+    /// Run `kmsctl recover` afterwards. See docs/operations/recovery-steps.md.
     Restore(restore::Restore),
     /// Verify a backup by decrypting every key in it with the region's root key
     VerifyBackup(restore::VerifyBackup),

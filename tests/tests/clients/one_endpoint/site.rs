@@ -413,7 +413,7 @@ impl Site {
         self.await_balancer("", "UP").await
     }
 
-    /// Follows docs/runbooks/lost-disks.md until us-east-1 runs on new nodes, and is fenced.
+    /// Follows docs/operations/recovery-steps.md until us-east-1 runs on new nodes, and is fenced.
     pub(super) async fn restore(&mut self, backup: &str) -> anyhow::Result<()> {
         self.retry(
             "kmsctl -c eu-west-1 disaster promote --lost us-east-1 --to eu-west-1 --reason test --yes",

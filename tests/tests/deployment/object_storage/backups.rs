@@ -20,7 +20,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-const RUNBOOK: &str = include_str!("../../../../docs/runbooks/lost-disks.md");
+const RUNBOOK: &str = include_str!("../../../../docs/operations/recovery-steps.md");
 
 const REGION: &str = "us-east-1";
 
@@ -108,7 +108,7 @@ async fn bucket_keeps_backups_through_outages_and_restores_the_region() -> anyho
             .to_string()
             .contains("is fenced")
     );
-    run(&cluster, &runbook, "### A single region").await?;
+    run(&cluster, &runbook, "### Lift the fence of a single region").await?;
     assert_eq!(
         decrypt(&mut any_kms(&cluster, REGION)?, &ciphertext).await?,
         b"kept"

@@ -12,7 +12,7 @@ use kms_harness::s3::{Options, Product, S3Server};
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 
-const RUNBOOK: &str = include_str!("../../../../docs/runbooks/lost-disks.md");
+const RUNBOOK: &str = include_str!("../../../../docs/operations/recovery-steps.md");
 const REGION: &str = "us-east-1";
 
 async fn start(test: &str) -> anyhow::Result<Option<S3Server>> {
@@ -78,7 +78,7 @@ async fn locked_bucket_refuses_deletion_and_restores_the_region() -> anyhow::Res
     run(&cluster, &runbook, "### From the backup store").await?;
     cluster.start(&first)?;
     cluster.region_ready(REGION).await?;
-    run(&cluster, &runbook, "### A single region").await?;
+    run(&cluster, &runbook, "### Lift the fence of a single region").await?;
     let plaintext = decrypt(&mut any_kms(&cluster, REGION)?, &ciphertext).await?;
     assert_eq!(plaintext, b"kept");
     cluster.passed();

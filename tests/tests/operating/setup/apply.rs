@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
-const RUNBOOK: &str = "docs/runbooks/lost-disks.md";
+const RUNBOOK: &str = "docs/runbooks/recover.md";
 
 /// Started single-node regions that have not been applied yet.
 struct Site {

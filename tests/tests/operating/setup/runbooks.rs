@@ -1,10 +1,10 @@
-//! Runs the runbooks for a lost node, a new region and a move as printed. The nodes run in their generated folders, on
+//! Runs the procedures for a replaced node, a new region and a move as printed. The nodes run in their generated folders, on
 //! loopback, which takes the place of the `console` blocks.
 
 use super::{AS_ALICE, HEADER, Nodes, WITHIN};
 use anyhow::{Context, ensure};
 use kms_harness::continuous_backup::toggle_mount;
-use kms_harness::documented_commands::{check_output, runbook_blocks};
+use kms_harness::documented_commands::{Block, blocks, check_output, runbook_blocks};
 use kms_harness::ports::PortBlock;
 use kms_harness::process::NodeFiles;
 use kms_harness::programs::shell;
@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::fs;
 
 pub(super) const ADD_REGION: &str = include_str!("../../../../docs/operations/add-region.md");
-const LOST_NODE: &str = include_str!("../../../../docs/runbooks/lost-node.md");
+const STEPS: &str = include_str!("../../../../docs/operations/recovery-steps.md");
 const MOVE_REGION: &str = include_str!("../../../../docs/operations/move-region.md");
 
 const SETUP: &str = "kmsctl setup topology.toml --out prod";
@@ -72,8 +72,12 @@ impl Site {
     /// Follows a runbook from its first step to its verification. `kept` is the rest of the topology.
     async fn follow(&mut self, page: &str, kept: &str) -> anyhow::Result<()> {
         ensure!(!page.contains("\n## 6."), "the runbook has more than five steps");
+        self.run_blocks(runbook_blocks(page)?, kept).await
+    }
+
+    async fn run_blocks(&mut self, steps: Vec<Block<'_>>, kept: &str) -> anyhow::Result<()> {
         let mut output = String::new();
-        for block in runbook_blocks(page)? {
+        for block in steps {
             let text = &block.text;
             match block.language {
                 "toml" => self.write_topology(&format!("{kept}{text}"))?,
@@ -125,7 +129,10 @@ async fn lost_node_is_replaced_in_five_steps() -> anyhow::Result<()> {
     lost.wait_gone(WITHIN)?;
     fs::remove_dir_all(&lost.folder)?;
 
-    site.follow(LOST_NODE, APPROVALS).await?;
+    let mut steps = blocks(STEPS, "## Replace a node with another machine")?;
+    steps.extend(blocks(STEPS, "### Acknowledge a lost audit trail")?);
+    site.run_blocks(steps, APPROVALS).await?;
+    site.retry("kmsctl status").await?;
     site.retry("kmsctl status | grep 3/3").await?;
     let again = site.run(&format!("{APPLY} --yes")).await?;
     assert!(!again.contains("done  "), "{again}");

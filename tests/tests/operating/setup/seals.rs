@@ -337,7 +337,7 @@ async fn root_key_files_follow_a_rotation() -> anyhow::Result<()> {
     );
     site.run(&verify(2, "--root-key-file old.key before.backup"))?;
 
-    // This is the procedure of docs/runbooks/lost-disks.md for a backup from before a rotation.
+    // This is the procedure of docs/operations/recovery-steps.md for a backup from before a rotation.
     fs::copy(site.path("old.key"), &generated)?;
     site.lose_nodes()?;
     site.restore("--from before.backup --although-behind", "").await?;

@@ -1,4 +1,4 @@
-//! One of three regions loses its disks, is restored by docs/runbooks/lost-disks.md, and recovers later
+//! One of three regions loses its disks, is restored by docs/operations/recovery-steps.md, and recovers later
 //! changes from its peers. `scripts/restore-drill` runs the first test.
 
 use super::*;
@@ -159,14 +159,14 @@ async fn drill(from: &str, save: impl AsyncFnOnce(&Cluster) -> anyhow::Result<St
     cluster.kill_all(&old)?;
     let started = Instant::now();
     wait_until_unreachable(&cluster).await?;
-    run(&cluster, RUNBOOK, "## 1. Fail over").await?;
+    run(&cluster, RUNBOOK, "### Fail over").await?;
     restore(&mut cluster, LOST, [from, &file]).await?;
     check_fenced(&cluster, LOST, &keys.single_region.0).await?;
     for _ in 0..2 {
         let node = start_new_node(&mut cluster, LOST).await?;
         add_node(&cluster, &node).await?;
     }
-    run(&cluster, RUNBOOK, "### Three or more regions").await?;
+    run(&cluster, RUNBOOK, "### Readmit one of three regions").await?;
     wait_until_unfenced(&cluster, LOST).await?;
     figure("a region of three restored", &format!("{:?}", started.elapsed()));
 

@@ -74,7 +74,7 @@ async fn wipe_and_restore(cluster: &mut Cluster, backup: &str) -> anyhow::Result
 }
 
 async fn readmit(cluster: &Cluster) -> anyhow::Result<()> {
-    run(cluster, RUNBOOK, "### Three or more regions").await?;
+    run(cluster, RUNBOOK, "### Readmit one of three regions").await?;
     wait_until_unfenced(cluster, LOST).await
 }
 

@@ -1,6 +1,6 @@
 //! The manual's commands take a single region from a manual backup to a restored, working region.
 
-use super::{LOST, runbook_for};
+use super::{LOST, RECOVER, runbook_for};
 use kms_harness::calls::{any_kms, create_key, encrypt};
 use kms_harness::documented_commands::run;
 use kms_harness::ledger::decrypt;
@@ -34,14 +34,14 @@ async fn runbook_restores_a_single_region_from_a_backup() -> anyhow::Result<()> 
         page = page.replace(example, &raft_address(&cluster, &node));
     }
     for heading in [
-        "## 5. Add the other nodes",
-        "## 6. Repeat recent revocations",
-        "### A single region",
-        "## 8. Clean up",
-        "## Verify",
+        "### Add nodes to a restored region",
+        "### Decide lost revocations",
+        "### Lift the fence of a single region",
+        "### Clean up after a restore",
     ] {
         run(&cluster, &page, heading).await?;
     }
+    run(&cluster, RECOVER, "## Verify").await?;
     assert_eq!(
         decrypt(&mut any_kms(&cluster, LOST)?, &ciphertext).await?,
         b"kept"

@@ -4,8 +4,6 @@ use super::*;
 use kms_harness::documented_commands::run_line;
 use kms_harness::operators::{add_operator, two_operators};
 
-const ALL_REGIONS_RUNBOOK: &str = include_str!("../../../../docs/runbooks/all-regions-lost.md");
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()> {
@@ -37,7 +35,7 @@ async fn two_operators_restore_regions_without_a_majority() -> anyhow::Result<()
     pair(&cluster, OTHER, LOST)?;
     let rejected = cluster.kmsctl(&["--context", OTHER, "disaster", "readmit", LOST, "--yes"]);
     assert!(rejected.unwrap_err().to_string().contains("not a majority"));
-    run(&cluster, RUNBOOK, "### Two regions").await?;
+    run(&cluster, RUNBOOK, "### Readmit one of two regions").await?;
     wait_until_unfenced(&cluster, LOST).await?;
     for (region, ciphertext) in &ciphertexts {
         assert_eq!(
@@ -153,14 +151,8 @@ async fn council_is_reformed_after_all_regions_are_restored() -> anyhow::Result<
         early.contains("pair them again") || early.contains("was not restored yet"),
         "{early}"
     );
-    for heading in [
-        "## 2. Pair the regions",
-        "## 3. Preview the new council",
-        "## 4. Re-form the council",
-        "## Verify",
-    ] {
-        run(&cluster, ALL_REGIONS_RUNBOOK, heading).await?;
-    }
+    run(&cluster, RUNBOOK, "### Form the council again").await?;
+    run(&cluster, RECOVER, "## Verify").await?;
     for region in THREE_REGIONS {
         wait_until_unfenced(&cluster, region).await?;
     }

@@ -82,7 +82,7 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Run this in a surviving region. A majority of the council must be reachable, and its vote cannot be
-undone. Acknowledged changes to keys are preserved. See docs/runbooks/lost-region.md.
+undone. Acknowledged changes to keys are preserved. See docs/operations/recovery-steps.md.
 
 Without a majority, as with two regions, use --break-glass. Any other region that is still running then
 keeps accepting writes (split brain) until you run `kmsctl disaster settle` there.
@@ -127,7 +127,7 @@ pub(crate) struct Promote {
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 First pair the restored region with every other region again, then run this in a surviving region. The
-other regions send the restored region the changes that it missed. See docs/runbooks/lost-disks.md.
+other regions send the restored region the changes that it missed. See docs/operations/recovery-steps.md.
 
 Example:
   kmsctl -c eu-west-1 disaster readmit us-east-1 --reason INC-4211")]

@@ -23,7 +23,7 @@ const REFOUND_TIMEOUT: Duration = Duration::from_secs(90);
 #[derive(Args, Debug)]
 #[command(after_help = "\
 First restore the regions and pair each of them with all others again. Changes made after the latest
-backup are lost. See docs/runbooks/all-regions-lost.md.
+backup are lost. See docs/operations/recovery-steps.md.
 
 Examples:
   kmsctl council refound --dry-run

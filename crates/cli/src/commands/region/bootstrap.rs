@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Arguments of `kmsctl region bootstrap`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-To rebuild a region that has existed before, see docs/runbooks/lost-disks.md instead. Its empty nodes look like
+To rebuild a region that has existed before, run `kmsctl recover` instead. Its empty nodes look like
 new ones, also to --if-needed.
 
 Example:

@@ -36,7 +36,7 @@ status 5 only if a file, pkcs11 or kms seal does not open, or if the topology ha
 backup.required = true and that is not in force.
 
 It never bootstraps a region that existed before and never replaces a pinned identity: it exits with status 5
-and points to docs/runbooks/lost-disks.md. It exits with status 6 if a node is not ready in time.")]
+and names `kmsctl recover`. It exits with status 6 if a node is not ready in time.")]
 pub(super) struct Apply {
     /// Topology file (TOML); `kmsctl setup --help` describes its fields
     plan: PathBuf,

@@ -14,7 +14,7 @@ use super::installation::Installation;
 use super::survey::{LiveRegion, NodeStatus, Region};
 use crate::failure::Failure;
 
-pub(super) const RESTORE: &str = "Follow docs/runbooks/lost-disks.md.";
+pub(super) const RESTORE: &str = "Run `kmsctl recover` (docs/runbooks/recover.md).";
 
 /// The most voters that the Bootstrap call accepts.
 const FIRST_VOTERS_MAX: usize = 7;

@@ -87,7 +87,7 @@ impl LiveRegion {
             .iter()
             .filter(|(_, status)| !status.incarnation.is_empty());
         let admin = installation.connect(&region.name, members.map(|(node, _)| node), CALL_TIMEOUT)?;
-        let goal = format!("{} to have a quorum (docs/runbooks/lost-quorum.md)", region.name);
+        let goal = format!("{} to have a quorum (docs/runbooks/recover.md)", region.name);
         let read = installation.retry(&goal, async || {
             let identity = admin.call(GetRegionIdentityRequest {}).await?;
             let pairs = admin.call(ListRegionPairsRequest {}).await?;

@@ -147,7 +147,7 @@ function nextCard({ Region }) {
     item(
       "If its disks are gone",
       "Restore it from a backup, or abandon it.",
-      runbook("docs/runbooks/lost-disks.md"),
+      runbook("docs/runbooks/recover.md"),
     ),
   );
 }

@@ -259,7 +259,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows docs/runbooks/lost-node.md.
+    /// Follows docs/operations/recovery-steps.md.
     async fn replace_node(&mut self, region: &str) -> anyhow::Result<()> {
         let (old, before) = (self.some_node(region)?, self.installation.cluster());
         let is_lost = self.random.random();
@@ -278,7 +278,7 @@ impl Operator {
         Ok(fs::remove_dir_all(before.node(&old).data())?)
     }
 
-    /// Follows docs/runbooks/lost-region.md, and then rotates a key, creates a key and uses grants at the successor.
+    /// Follows docs/operations/recovery-steps.md, and then rotates a key, creates a key and uses grants at the successor.
     async fn fail_over(&mut self, lost: &'static str) -> anyhow::Result<()> {
         let cluster = self.installation.cluster();
         self.journal.note(&format!("{lost} is down"));
@@ -317,7 +317,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Follows docs/runbooks/lost-disks.md until the site is fenced on three new nodes.
+    /// Follows docs/operations/recovery-steps.md until the site is fenced on three new nodes.
     async fn restore(&mut self, region: &'static str) -> anyhow::Result<()> {
         self.fail_over(region).await?;
         let before = self.installation.cluster();

@@ -61,8 +61,9 @@ pub(super) fn compare(region: &Region<'_>) -> Vec<Difference> {
                     .as_ref()
                     .is_some_and(|store| *store != member.store_id) =>
             {
-                let message =
-                    format!("node {id} in {name} has lost its disk. Follow docs/runbooks/lost-node.md.");
+                let message = format!(
+                    "node {id} in {name} has lost its disk. Run `kmsctl recover` (docs/runbooks/recover.md)."
+                );
                 first.push(Difference::manual(message).on(node).with_own_problem_if(true));
             }
             Some(member) if member.raft_address != *address => {
