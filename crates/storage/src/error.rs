@@ -61,7 +61,7 @@ pub enum StorageError {
     /// modified.
     #[error(
         "this data folder was created with a different root key than the configured one ({0}); configure \
-         the region's root key, or give the node a new id and an empty data folder"
+         the region's root key, or start the node with an empty data folder and run `kmsctl recover`"
     )]
     RootKey(String),
     /// A peer has seen a newer boot of this node, so the folder is an old copy of its disk or has been
@@ -69,8 +69,8 @@ pub enum StorageError {
     /// used again.
     #[error(
         "this data folder is superseded: node {by_node} identified it as an old copy of this node's disk \
-         ({reason}), so it cannot be used again; reattach the newest disk, or remove this node and let it \
-         rejoin as a new node with a new id and an empty data folder"
+         ({reason}), so it cannot be used again; reattach the newest disk, or start this node with an \
+         empty data folder and run `kmsctl recover`"
     )]
     Superseded {
         /// The peer that rejected this disk.
@@ -102,8 +102,8 @@ pub enum StorageError {
     /// The snapshot is unreadable and the log entries that it covers were purged, so the state cannot be
     /// recovered from this disk.
     #[error(
-        "snapshot is unreadable ({reason}) and the log is purged up to index {purged_index}: remove this \
-         node and let it rejoin as a new node"
+        "snapshot is unreadable ({reason}) and the log is purged up to index {purged_index}: start this \
+         node with an empty data folder and run `kmsctl recover`"
     )]
     RejoinAsNewNode {
         /// Why the snapshot cannot be read.

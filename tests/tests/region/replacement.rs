@@ -275,9 +275,9 @@ async fn node_on_stale_disk_copy_is_rejected_by_its_peers() -> anyhow::Result<()
         let logged = start_and_expect_exit(&cluster, &victim, "old copy").await?;
         assert!(logged > 0, "its log does not say why it exited");
         // Restarting it often enough to overtake the real disk's boot count does not help.
-        let mut refusals = log_lines(&cluster, &victim, "rejoin as a new node")?.len();
+        let mut refusals = log_lines(&cluster, &victim, "run `kmsctl recover`")?.len();
         for _ in 0..BOOT_COUNT_LEAD + 3 {
-            let now = start_and_expect_exit(&cluster, &victim, "rejoin as a new node").await?;
+            let now = start_and_expect_exit(&cluster, &victim, "run `kmsctl recover`").await?;
             assert!(now > refusals, "its log does not say how to recover");
             refusals = now;
         }

@@ -263,7 +263,7 @@ fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Lin
     if topology.is_witness(region) {
         return Problem::warning(ProblemKind::RegionUnreachable, region, summary)
             .effect(WITNESS_EFFECT)
-            .advice("Start its nodes, or replace it.");
+            .advice("Start its nodes. If their disks are gone, start them empty, and run `kmsctl recover`.");
     }
     let problem = Problem::failing(ProblemKind::RegionUnreachable, region, summary);
     if silence_ms.is_none() {

@@ -142,7 +142,10 @@ fn node_down(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
 
     let problem = Problem::warning(ProblemKind::NodeDown, region, sentences.join(" "))
         .effect(effect)
-        .advice("Read the end of the node's log, and start it. If its disk is gone, replace the node.");
+        .advice(
+            "Read the end of the node's log, and start it. If its disk is gone, start it empty, and run \
+             `kmsctl recover`.",
+        );
     Some(problem.show_nodes(topology, region))
 }
 

@@ -282,7 +282,7 @@ async fn superseded_folder_is_rejected_with_recovery_advice() {
         );
         let text = error.to_string();
         assert!(
-            text.contains("boot count 9") && text.contains("rejoin as a new node"),
+            text.contains("boot count 9") && text.contains("run `kmsctl recover`"),
             "{text}"
         );
     }

@@ -53,8 +53,7 @@ pub(crate) fn open_database(
     }
 }
 
-const REJOIN: &str =
-    "remove this node and let it rejoin as a new node with a new id and an empty data folder";
+const REJOIN: &str = "start this node with an empty data folder and run `kmsctl recover`";
 
 /// Converts an error from opening the file, distinguishing a damaged file from one that is only inaccessible.
 pub(super) fn open_error(path: &Path, error: DatabaseError) -> StorageError {

@@ -473,7 +473,7 @@ fn open_errors_name_the_file_and_the_remedy() {
             message.contains("/data/log.redb") && message.contains(expected),
             "{message}"
         );
-        assert_eq!(message.contains("rejoin as a new node"), damaged, "{message}");
+        assert_eq!(message.contains("run `kmsctl recover`"), damaged, "{message}");
     }
 }
 
