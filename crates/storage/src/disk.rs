@@ -419,8 +419,8 @@ fn refuse_snapshots_without_log(path: &Path) -> Result<(), StorageError> {
         return Ok(());
     }
     Err(StorageError::Corrupt(format!(
-        "{} contains snapshots but {LOG_FILE} is missing; empty the folder and let the node rejoin as a \
-         new node",
+        "{} contains snapshots but {LOG_FILE} is missing; empty the folder, start the node and run \
+         `kmsctl recover`",
         path.display()
     )))
 }
