@@ -244,7 +244,7 @@ async fn log_purged_beyond_the_snapshot_is_rejected() {
         matches!(error, StorageError::RejoinAsNewNode { purged_index: 8, .. }),
         "{error}"
     );
-    assert!(error.to_string().contains("new node"), "{error}");
+    assert!(error.to_string().contains("kmsctl recover"), "{error}");
 }
 
 #[tokio::test]
