@@ -130,7 +130,9 @@ impl RegionPlan<'_, '_> {
                 to: to.clone(),
             },
             (!failover.has_majority).then_some(Decision::BreakGlass),
-            format!("Fail over from {name}, so that {to} manages its keys and accounts."),
+            format!(
+                "Fail over from {name}, so that {to} manages its keys and accounts. That cannot be cancelled."
+            ),
         );
     }
 

@@ -22,8 +22,8 @@ use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use crate::ProblemKind as Kind;
 use crate::Severity::{Failing, Warning};
 use crate::{
-    ContextObservation, NodeError, NodeObservation, Observations, Problem, Reachability, Report, Severity,
-    diagnose,
+    Action, ContextObservation, Decision, NodeError, NodeObservation, Observations, Problem, Reachability,
+    Report, Severity, diagnose,
 };
 
 const US: &str = "us-east-1";
@@ -335,18 +335,23 @@ fn restored_region_gets_the_remaining_readmission_steps() {
     world.restore(US, "NOT_READMITTED");
     world.silence(EU, US, 500);
     world.view(AP, US, |peer| peer.incarnation = "second".to_owned());
-    assert_eq!(
-        world.expect(&[(Kind::Fenced, Failing, US)]).problems[0].commands,
-        [
-            "kmsctl -c eu-west-1 region pair --with us-east-1 --mutual",
-            "kmsctl -c eu-west-1 disaster readmit us-east-1",
-        ]
-    );
+    let report = world.expect(&[(Kind::Fenced, Failing, US)]);
+    assert!(report.problems[0].commands[0].ends_with(" recover"));
+    assert_eq!(report.plan[0].action, Action::Pair { with: EU.to_owned() });
+    assert!(matches!(report.plan[1].action, Action::Readmit { .. }));
+    assert_eq!(report.plan[1].decision, None);
+
+    let needs_break_glass = |world: &World| {
+        let mut steps = diagnose(&world.0).plan.into_iter();
+        steps
+            .find(|step| step.decision == Some(Decision::BreakGlass))
+            .unwrap()
+            .action
+    };
     world.restore(AP, "NOT_READMITTED");
-    let last_command = |world: &World| diagnose(&world.0).problems[0].commands.last().unwrap().clone();
-    assert!(last_command(&world).ends_with("readmit us-east-1 --break-glass"));
+    assert!(matches!(needs_break_glass(&world), Action::Readmit { .. }));
     world.restore(EU, "NOT_READMITTED");
-    assert!(last_command(&world).ends_with("council refound --dry-run"));
+    assert!(matches!(needs_break_glass(&world), Action::Refound { .. }));
 }
 
 #[test]
@@ -377,11 +382,9 @@ fn only_a_restored_region_offers_revocations_of_identities() {
 fn rolled_back_region_is_never_told_to_unfence() {
     let mut world = World::healthy();
     world.restore(US, "ROLLED_BACK");
-    assert!(
-        world.expect(&[(Kind::Fenced, Failing, US)]).problems[0]
-            .commands
-            .is_empty()
-    );
+    let report = world.expect(&[(Kind::Fenced, Failing, US)]);
+    assert!(matches!(report.plan[0].action, Action::Restore { .. }));
+    assert!(report.plan.iter().all(|step| step.action != Action::Unfence));
 }
 
 #[test]

@@ -191,7 +191,7 @@ async fn node_with_emptied_disk_reports_the_cause() -> anyhow::Result<()> {
             .not_serving_reason
             .unwrap_or_default();
         let is_complete =
-            reason.contains(&expected) && reason.contains("emptied") && reason.contains("new node id");
+            reason.contains(&expected) && reason.contains("emptied") && reason.contains("kmsctl recover");
         anyhow::ensure!(is_complete, "it reports: {reason}");
         Ok(())
     })

@@ -115,7 +115,7 @@ fn run_printed_commands(cluster: &Cluster, problem: &Value) -> anyhow::Result<St
 fn run_in_shell(cluster: &Cluster, line: &str) -> anyhow::Result<Output> {
     let has_script = Command::new("script").arg("--version").output().is_ok();
     let mut command = Command::new(if has_script { "script" } else { "sh" });
-    let asks = [" promote ", " settle ", " pair ", " readmit "]
+    let asks = [" recover", " promote ", " settle "]
         .iter()
         .any(|word| line.contains(word));
     match (has_script, asks) {
@@ -141,7 +141,7 @@ fn run_in_shell(cluster: &Cluster, line: &str) -> anyhow::Result<Output> {
         .spawn()?;
     let mut input = child.stdin.take().context("standard input is a pipe")?;
     if asks {
-        // `region pair --mutual` can ask once for each direction.
+        // `recover` asks again for each decision.
         input.write_all(b"yes\nyes\n")?;
     }
     Ok(child.wait_with_output()?)

@@ -29,7 +29,7 @@ fn not_a_member(old: &NodeName) -> String {
 /// Returns the message that a removed node writes to its log and gives to operators and callers.
 fn was_removed(old: &NodeName) -> String {
     format!(
-        "node {} was removed from the region, and neither its id nor its disk can be reused",
+        "node {} was removed from the region, and its disk cannot be reused",
         old.id
     )
 }
@@ -80,7 +80,7 @@ async fn old_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Result
     assert!(logged.iter().any(|line| line.contains("ERROR")), "{logged:?}");
     let added = add_once(cluster, old).expect_err("a removed disk was added again");
     assert!(
-        added.to_string().contains("give the machine a new node id"),
+        added.to_string().contains("was removed from the region"),
         "{added}"
     );
     assert_not_member_and_kill(cluster, old).await
@@ -135,7 +135,7 @@ async fn emptied_disk_stays_out(cluster: &Cluster, old: &NodeName) -> anyhow::Re
     }
     let added = add_once(cluster, old).expect_err("a removed id was added again");
     assert!(
-        added.to_string().contains("give the machine a new node id"),
+        added.to_string().contains("was removed from the region"),
         "{added}"
     );
     let after = status(cluster, &leader).await?;

@@ -15,7 +15,7 @@ use kms_platform::data_folder::rebuild::{self, Rebuild};
 use kms_platform::errors::{OperationError, invalid};
 use kms_platform::tls::RegionDialler;
 use kms_proto::admin::v1;
-use kms_seal::Secret;
+use kms_seal::{Secret, Settings};
 use kms_service::audit::TrailStart;
 use kms_storage::{Replacement, is_formatted, write_generation};
 use kms_tasks::backup::{self, BackupStore, Beyond, Contents, ContentsError, Destination, SealSource};
@@ -78,8 +78,10 @@ impl Job {
 
         let source = match self.read_source(&rebuilder.config).await {
             Err(error @ ContentsError::RootKey(..)) if self.secret.is_none() => {
+                let mut seals = rebuilder.config.seal.entries.values();
                 return Ok(v1::RebuildNodeResponse {
                     sealed_reason: Some(error.to_string()),
+                    needs_passphrase: seals.any(|seal| *seal == Settings::Passphrase),
                     ..Default::default()
                 });
             }
@@ -91,12 +93,11 @@ impl Job {
 
         let losses = source.beyond.losses();
         let mut response = v1::RebuildNodeResponse {
-            sealed_reason: None,
             source: source.description,
             ends_at: Some(time(source.ends_at)),
             keys: source.contents.state().key_count() as u64,
             losses: losses.map(|losses| format!("{}\n{}", losses.trim(), source.beyond.remedies())),
-            notes: Vec::new(),
+            ..Default::default()
         };
         if self.request.dry_run {
             return Ok(response);

@@ -189,7 +189,7 @@ fn fenced(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     };
     match cause {
         Some("ROLLED_BACK") => problem("it is running on old copies of its disks")
-            .advice("Stop its nodes and put the newest disks back.")
+            .advice("If you have the newest disks, stop its nodes and put them back.")
             .recover("restore the region if those are gone", topology, region),
         Some("REPLACED") => problem("it was restored on other nodes while it was down")
             .advice("These are the old nodes, so stop them. Go on only if that restore was for practice.")

@@ -1,7 +1,6 @@
 //! When a region that does not respond should be failed over, and when it should not.
 
 use super::*;
-use crate::Action;
 
 #[test]
 fn dead_region_gets_one_problem_with_failover_command() {

@@ -1,7 +1,6 @@
 //! The steps back to health. `tests/tests/recovery/recover.rs` carries them out.
 
 use super::*;
-use crate::{Action, Decision};
 
 impl World {
     /// Three regions whose nodes and members name their disks.

@@ -162,7 +162,7 @@ async fn node_id_cannot_be_reused_with_another_disk() {
     region.start(gone).await;
     let refused = region.add(gone).await;
     assert!(
-        matches!(&refused, Err(MembershipError::Refused(text)) if text.contains("new node id")),
+        matches!(&refused, Err(MembershipError::Refused(text)) if text.contains("kmsctl recover")),
         "{refused:?}"
     );
     assert!(

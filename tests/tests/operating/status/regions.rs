@@ -53,7 +53,7 @@ async fn printed_commands_fail_over_and_readmit_a_lost_region() -> anyhow::Resul
     cluster.kmsctl(&["-c", US, "backup", "create", "--out", &backup])?;
 
     cluster.kill_all(&cluster.nodes_of(US))?;
-    let fails_over = |problem: &Value| problem["Commands"].to_string().contains("disaster promote");
+    let fails_over = |problem: &Value| problem["Commands"].to_string().contains(" recover");
     let problem = expect_problem_where(&cluster, "region_unreachable", US, FAILING, fails_over).await?;
     assert!(
         problem["Summary"].to_string().contains("2 keys and "),
@@ -110,7 +110,7 @@ async fn local_problems_are_not_outages(cluster: &Cluster) -> anyhow::Result<()>
         let (exit, report) = status_with(cluster, &config, "1s")?;
         ensure!(find(&report, "unreachable_from_here", US).is_some(), "{report:#}");
         ensure!(
-            exit == AT_MOST_WARNINGS && !report.to_string().contains("promote"),
+            exit == AT_MOST_WARNINGS && !report.to_string().contains("fail_over"),
             "{report:#}"
         );
         Ok(())

@@ -237,6 +237,8 @@ pub struct Batch {
     pub region: Name,
     /// The id of the node that responded.
     pub node: u64,
+    /// When the results arrived.
+    pub ended: std::time::SystemTime,
     /// The request id, which no other call has.
     pub request_id: String,
     /// The items that succeeded.

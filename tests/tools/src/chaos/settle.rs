@@ -13,11 +13,11 @@ use anyhow::Context;
 use kms_harness::cluster::Cluster;
 use kms_harness::ledger::{CALL_WITHIN, within};
 use kms_harness::wait::until;
-use kms_proto::admin::v1::{KeyReplication, ReadAuditTrailRequest};
+use kms_proto::admin::v1::{KeyReplication, ReadAuditTrailRequest, RegionStatusRequest};
 use kms_proto::kms::v1::{DescribeKeyRequest, EnableKeyRequest, ListKeyRotationsRequest, ListKeysRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::task::JoinSet;
 
 const CALLS_AT_ONCE: usize = 24;
@@ -219,10 +219,13 @@ pub async fn read_trails(roster: &Roster) -> anyhow::Result<BTreeMap<(Name, u64)
 
 async fn read_trail(node: &Node) -> anyhow::Result<Trail> {
     let mut admin = node.admin.clone().max_decoding_message_size(TRAIL_PAGE_BYTES_MAX);
+    let status = admin.region_status(within(RegionStatusRequest::default(), CALL_WITHIN));
+    let generation = status.await?.into_inner().generation;
+
     let (mut trail, mut from, mut last) = (Trail::default(), 1, u64::MAX);
     while from <= last {
         let request = ReadAuditTrailRequest {
-            node_id: node.name.id,
+            node_id: kms_trail::writer_id(node.name.id, generation),
             from,
             trail: None,
         };
@@ -232,6 +235,10 @@ async fn read_trail(node: &Node) -> anyhow::Result<Trail> {
             .into_inner();
         anyhow::ensure!(page.next > from, "the trail ends at line {from} of {}", page.last);
         let lines = str::from_utf8(&page.lines)?.lines();
+        if from == 1 && generation > 0 {
+            let first = lines.clone().find_map(|line| kms_trail::link_of(line.as_bytes()));
+            trail.began = first.map(|link| UNIX_EPOCH + Duration::from_millis(link.ms));
+        }
         for line in lines.filter(|line| line.contains(REQUEST_ID_PREFIX)) {
             trail.add(&serde_json::from_str(line)?);
         }

@@ -63,8 +63,13 @@ impl Recovery<'_> {
 
         let mut found = send(node, request.clone()).await?;
         if let Some(reason) = &found.sealed_reason {
+            let provider = if found.needs_passphrase {
+                "passphrase"
+            } else {
+                "shamir"
+            };
             request.secret = Some(
-                self.secret(&site.name, "shamir")
+                self.secret(&site.name, provider)
                     .map_err(|failure| Failure::Undecided(format!("{reason}\n{failure}")))?,
             );
             found = send(node, request.clone()).await?;

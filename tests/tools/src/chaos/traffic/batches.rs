@@ -85,6 +85,7 @@ impl Calls<'_> {
         let mut batch = Batch {
             region: self.region.clone(),
             node: self.node,
+            ended: std::time::SystemTime::now(),
             request_id: sent.request_id,
             acknowledged: Default::default(),
         };

@@ -4,12 +4,18 @@
 use crate::chaos::history::{Batch, Finding, ItemCounts, Name};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 const GUARANTEE: &str = "the audit trail counts every acknowledged item";
 
-/// The successful items in one node's audit trail, by request id.
+/// One node's audit trail.
 #[derive(Debug, Default)]
-pub struct Trail(BTreeMap<String, ItemCounts>);
+pub struct Trail {
+    /// When the trail began again, if the node has lost its disk.
+    pub began: Option<SystemTime>,
+    /// The successful items, by request id.
+    requests: BTreeMap<String, ItemCounts>,
+}
 
 impl Trail {
     /// Counts the items of an audit record, unless they failed.
@@ -27,7 +33,7 @@ impl Trail {
         );
         let items = record["additionalEventData"]["itemCount"].as_u64().unwrap_or(1);
         *self
-            .0
+            .requests
             .entry(text("requestID"))
             .or_default()
             .entry(group)
@@ -40,10 +46,11 @@ impl Trail {
 pub fn miscounted(batches: &[Batch], trails: &BTreeMap<(Name, u64), Trail>) -> (Vec<Finding>, u64) {
     let (mut findings, mut checked) = (Vec::new(), 0);
     for batch in batches {
-        let Some(Trail(requests)) = trails.get(&(batch.region.clone(), batch.node)) else {
+        let trail = trails.get(&(batch.region.clone(), batch.node));
+        let Some(trail) = trail.filter(|trail| trail.began.is_none_or(|began| began < batch.ended)) else {
             continue;
         };
-        let recorded = requests.get(&batch.request_id).cloned().unwrap_or_default();
+        let recorded = trail.requests.get(&batch.request_id).cloned().unwrap_or_default();
         if recorded != batch.acknowledged {
             let what = format!(
                 "{} on node {} of {}: acknowledged {:?}, but recorded {recorded:?}",
@@ -76,6 +83,7 @@ mod tests {
         let batch = Batch {
             region: "us-east-1".into(),
             node: 1,
+            ended: SystemTime::now(),
             request_id: "r".to_owned(),
             acknowledged: [(("Encrypt".to_owned(), context), 3)].into(),
         };
