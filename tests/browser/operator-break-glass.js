@@ -94,10 +94,13 @@ await scenario(async (tools) => {
       `keep ${SUCCESSOR}`,
     );
     await see(page.getByRole("table", { name: "Rolled-back changes" }), "automatic rotation every 100 days");
+    // Only the key's primary can apply the change.
+    assert.equal(await page.getByRole("button", { name: /^Apply/ }).count(), 0);
     await check(page, "operator-rolled-back");
     await page.getByRole("button", { name: /^Move keys back/ }).click();
     await terminal.confirm("Fail back");
     await see(page, `1 key moved to ${LOST}`);
+    await page.getByRole("button", { name: /^Apply the changes/ }).waitFor();
     await page.getByRole("button", { name: /^Discard the changes/ }).click();
     await terminal.decline("Discard rolled-back changes", input.key.slice(0, 20));
     await repeatUntilDone("Apply all again", "Apply rolled-back changes again", `context ${LOST}`);

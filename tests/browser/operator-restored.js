@@ -7,8 +7,8 @@ import { scenario, see } from "./harness.js";
 const LOST = "us-east-1";
 
 await scenario(async (tools) => {
-  const { page, step, check, ask } = tools;
-  await openConsole(tools, page);
+  const { page, step, check } = tools;
+  const { terminal } = await openConsole(tools, page);
   const verification = cardOf(page, "Verify");
   const ready = `You can point the applications at ${LOST} again`;
 
@@ -21,7 +21,12 @@ await scenario(async (tools) => {
   });
 
   await step("it passes once the item is settled", async () => {
-    await ask({ kmsctl: ["-c", LOST, "disaster", "revocations", "discard", "--all", "--yes"] });
+    // An operator must check this item by hand, so it cannot be applied.
+    const items = page.getByRole("table", { name: "Revocations to decide" });
+    await items.waitFor();
+    assert.equal(await items.getByRole("button", { name: /^Apply/ }).count(), 0);
+    await items.getByRole("button", { name: /^Discard/ }).click();
+    await terminal.confirm("Discard a lost revocation", `context ${LOST}`);
     await see(verification, ready);
   });
 });

@@ -188,6 +188,7 @@ mod tests {
 
     /// Members that commands add to responses, or derive from them, before printing them.
     const OWN_MEMBERS: &[&str] = &[
+        "MissingFor",
         "Actions",
         "Admin",
         "AdminEndpoints",

@@ -173,6 +173,12 @@ impl Session {
     /// Returns a connection to another region of the selected context's cluster, for a change that only that region can
     /// make. `None` if no context leads there, or if `--endpoint` was given.
     pub(crate) fn admin_in(&self, region: &str, timeout: Duration) -> Option<Connection> {
+        let note = format!("note: {region} manages this, and has made the change");
+        Some(self.noted(self.admin_beside(region, timeout)?, note))
+    }
+
+    /// Like [`Self::admin_in`], for a read.
+    pub(crate) fn admin_beside(&self, region: &str, timeout: Duration) -> Option<Connection> {
         let (selected_name, selected) = self.context().ok().filter(|_| !self.has_endpoint())?;
         let context = self.config.contexts.get(region)?;
 
@@ -186,11 +192,7 @@ impl Session {
             return None;
         }
 
-        let connection = self.admin_at(region, context, None, timeout).ok()?;
-        Some(self.noted(
-            connection,
-            format!("note: {region} manages this, and has made the change"),
-        ))
+        self.admin_at(region, context, None, timeout).ok()
     }
 
     /// Has the connection print `note` when it first serves a call.

@@ -123,6 +123,8 @@ export interface NodeStatus {
     BreakGlass: boolean;
     KeysWithRolledBackChanges?: number;
     DisputedResources?: number;
+    MergedChanges?: number;
+    LostRevocations?: number;
     StandInPartners: Record<string, boolean>;
     /** The partners of each account, separated by commas. */
     ProtectedAccounts: Record<string, string>;
@@ -142,6 +144,23 @@ export interface RolledBack {
   Undone: string;
   RotationPeriodDays?: number;
   ReplicaRegions: string[];
+}
+
+export interface LostRevocation {
+  Id: number;
+  Action: string;
+  CanGrant: boolean;
+  Obstacle?: string;
+  Accepted: boolean;
+}
+
+export interface MergedChange {
+  Arn: string;
+  Change: string;
+  ReturningRegion: string;
+  Since: string;
+  MissingSeconds: number;
+  InactiveAccessKeyId?: string;
 }
 
 export interface Dispute {
@@ -298,6 +317,8 @@ export interface Reads {
   PreviewFailback: [{ Region: string }, FoundKeys & { Accounts: number }];
   RolledBackChanges: [Nothing, { Keys: RolledBack[]; Count: number }];
   Disputes: [Nothing, { Disputes: Dispute[]; Count: number }];
+  LostRevocations: [Nothing, { Revocations: LostRevocation[]; Count: number }];
+  MergedChanges: [Nothing, { MergedChanges: MergedChange[]; Count: number }];
   WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
   AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];
@@ -323,6 +344,7 @@ export interface Changes {
   AdoptRolledBackChanges: [Keys, { Left: unknown[] }];
   DiscardRolledBackChanges: [Keys, { Left: unknown[] }];
   SettleDispute: [{ Arn: string; Setting: string; Adopt: boolean }, Nothing];
+  SettleLostRevocation: [{ Id: number; Apply: boolean }, { Left: unknown[] }];
   SetAccountStatus: [{ AccountId: string; Enabled: boolean }, Account];
   SetAccessKeyStatus: [{ AccessKeyId: string; Enabled: boolean }, AccessKey];
   Block: [{ Who: string; Reason: string; ThisRegion: boolean }, { PeersWithoutCopy: string[] }];

@@ -11,6 +11,7 @@
 use crate::commands::dispatch::dispatch;
 use crate::commands::kmip::request_dropped_replicas;
 use crate::commands::protection::keep_protected;
+use crate::commands::recovery::merged_changes::record_merged_changes;
 use crate::commands::recovery::settle_rolled_back::remove_repeated_changes;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
 use crate::model::identity::IdentityId;
@@ -165,6 +166,7 @@ impl State {
         record_edits(self, &proposal.command, &mut changes);
         changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
         track_waiting_materials(self, log_index, &mut changes);
+        record_merged_changes(self, proposal, &mut changes);
         queue_for_recipients(self, log_index, proposal, &mut changes);
 
         if let Some((principal, request)) = caller {

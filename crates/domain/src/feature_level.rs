@@ -227,3 +227,6 @@ pub(crate) const WIDER_RECOVERY_LEVEL: u32 = 15;
 /// An account remembers its former homes, and a resolution can give it back to one. A dispute about the status of an
 /// identity travels with its record.
 pub const ACCOUNT_FAILBACK_LEVEL: u32 = 15;
+
+/// A site lists the revocations and the new access keys that it has merged from a returning region.
+pub(crate) const MERGED_CHANGES_LEVEL: u32 = 15;

@@ -156,6 +156,9 @@ pub const ACCOUNT_ROWS_MAX: usize = 100_000;
 /// Accounts that one resolution gives back. A page of such resolutions must fit into a response.
 pub const ACCOUNTS_PER_FAILBACK_MAX: usize = 500;
 
+/// Merged changes that a site lists for one returning region. It counts the others.
+pub const MERGED_CHANGES_MAX: usize = 500;
+
 /// Former homes that an account remembers.
 pub const FORMER_HOMES_MAX: usize = COUNCIL_MEMBERS_MAX;
 

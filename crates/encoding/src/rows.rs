@@ -73,7 +73,7 @@ messages! {
     FailoverProgress => Succession {
         resolution, claims, abstains, yielded_by, behind, yielded_to, yielded_before,
     };
-    Loss => LossRow { region, resolutions } renamed { is_lost => away, was_restored => renewed };
+    Loss => LossRow { region, resolutions, merged, merged_count } renamed { is_lost => away, was_restored => renewed };
     Handover => Handover { target, epoch, since };
     Import => Import { pending, absent, terms };
     Material => MaterialRow {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, SettleDisputes, Version};
+use kms_domain::model::recovery::{MergedChange, MergedKind};
 use kms_domain::model::setting::{Setting, Value};
 use kms_proto::internal::state::v1 as pb;
 use pb::setting_value::Value as Content;
@@ -21,6 +22,7 @@ messages! {
 
 numbers! {
     DisputeKind { Waiting, Enforced, Replaced }
+    MergedKind { Disabled, Deleted, SettingRemoved, SettingChanged, GrantRevoked, MaterialDeleted, ArrivedInactive }
 }
 
 impl Wire for Arc<History> {
@@ -102,6 +104,33 @@ impl Wire for SettleDisputes {
             record: record_from_messages(message.key, message.identity)?,
             setting: Field::from_field(message.setting, name)?,
             adopts: message.adopts,
+        })
+    }
+}
+
+impl Wire for MergedChange {
+    type Message = pb::MergedChange;
+    message_in_message!();
+
+    fn to_message(&self) -> pb::MergedChange {
+        let (key, identity) = record_to_messages(&self.record);
+        pb::MergedChange {
+            key,
+            identity,
+            kind: self.kind.to_field(),
+            setting: self.setting.to_field(),
+            since: self.since.to_field(),
+            arrived: self.arrived.to_field(),
+        }
+    }
+
+    fn from_message(message: pb::MergedChange, name: &'static str) -> Result<Self, DecodeError> {
+        Ok(Self {
+            record: record_from_messages(message.key, message.identity)?,
+            kind: Field::from_field(message.kind, name)?,
+            setting: Field::from_field(message.setting, name)?,
+            since: Field::from_field(message.since, name)?,
+            arrived: Field::from_field(message.arrived, name)?,
         })
     }
 }

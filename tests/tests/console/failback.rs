@@ -2,7 +2,7 @@
 
 use super::browser::start_cluster;
 use super::operator::{find_browser, input, respond};
-use kms_harness::calls::{SETTLED, iam, reported};
+use kms_harness::calls::{SETTLED, iam, new_user, reported};
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::continuous_backup::in_folder;
 use kms_harness::failover::{LOST, SUCCESSOR};
@@ -36,7 +36,7 @@ async fn disputed_policies_are_shown_as_differences_and_settled() -> anyhow::Res
     };
     let cluster = start_cluster("operator-disputes", &THREE_REGIONS, 1).await?;
     retry(&cluster, "council form").await?;
-    iam(&cluster, LOST, &["CreateUser", "UserName=app"])?;
+    let revoked = new_user(&cluster, LOST, "app")?.access_key_id;
     for name in ["first", "second"] {
         put_policy(&cluster, name, "Allow")?;
     }
@@ -46,6 +46,13 @@ async fn disputed_policies_are_shown_as_differences_and_settled() -> anyhow::Res
     )
     .await?;
 
+    until("the access key to replicate", SETTLED, || async {
+        let listed = cluster.kmsctl(&["-c", SUCCESSOR, "access-keys", "list"])?;
+        anyhow::ensure!(listed.contains(&revoked), "{listed}");
+        Ok(())
+    })
+    .await?;
+
     // No other region gets these changes before the failover.
     for region in [SUCCESSOR, THIRD] {
         cluster.kill(&NodeName::new(region, 1))?;
@@ -53,6 +60,8 @@ async fn disputed_policies_are_shown_as_differences_and_settled() -> anyhow::Res
     for name in ["first", "second"] {
         put_policy(&cluster, name, "Deny")?;
     }
+    cluster.kmsctl(&["-c", LOST, "access-keys", "disable", &revoked])?;
+    let created = new_user(&cluster, LOST, "new")?.access_key_id;
     cluster.kill(&NodeName::new(LOST, 1))?;
     for region in [SUCCESSOR, THIRD] {
         cluster.bring_up_region(region).await?;
@@ -65,7 +74,28 @@ async fn disputed_policies_are_shown_as_differences_and_settled() -> anyhow::Res
     cluster.bring_up_region(LOST).await?;
     reported(&cluster, "settings_disputed", SUCCESSOR).await?;
 
+    // The returned site learns from the successor what that has applied.
+    until("the review to be complete", SETTLED, || async {
+        let review = cluster.kmsctl(&["-c", LOST, "disaster", "review"])?;
+        let has_line = |id: &str, change| {
+            review
+                .lines()
+                .any(|line| line.contains(id) && line.contains(change))
+        };
+        anyhow::ensure!(
+            has_line(&revoked, "disabled")
+                && has_line(&created, "arrived inactive")
+                && review.contains("2 disputed settings")
+                && !review.contains("no rolled-back changes"),
+            "{review}"
+        );
+        Ok(())
+    })
+    .await?;
+
     let mut input = input(&cluster)?;
+    input["revoked"] = json!(revoked);
+    input["created"] = json!(created);
     input["user"] = json!(format!("arn:aws:iam::{ACCOUNT}:user/app"));
     let serve = async |request: Value| respond(&cluster, &request);
     browser.run_with("operator-disputes.js", input, serve).await?;

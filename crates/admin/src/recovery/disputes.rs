@@ -153,6 +153,11 @@ struct Resource {
     settings: Settings,
 }
 
+/// The ARN of a key or an identity. `None` if this region no longer has it.
+pub(super) fn arn_of(state: &State, record: RecordId) -> Option<String> {
+    Resource::of(state, record).map(|resource| resource.arn)
+}
+
 impl Resource {
     fn of(state: &State, record: RecordId) -> Option<Self> {
         match record {

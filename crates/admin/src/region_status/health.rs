@@ -131,6 +131,7 @@ impl AdminCall {
             keys_with_rolled_back_changes: None,
             lost_revocations: state.outstanding_revocations(None).take(1).count() as u64,
             disputed_resources: None,
+            merged_changes: state.losses().map(|loss| loss.merged_count).sum(),
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
 

@@ -10,4 +10,5 @@ pub(crate) mod lost_revocations;
 pub(crate) mod readiness;
 pub(crate) mod refound;
 pub(crate) mod restored_access;
+mod review;
 pub(crate) mod unfence;

@@ -11,6 +11,7 @@ import { button, card, command, empty, load, notice, page, toast } from "../shar
 import { kmsctl, read } from "./api.js";
 import { change, readOnlyNotice } from "./change.js";
 import { disputesView } from "./failback/disputes.js";
+import { lostRevocationsView } from "./failback/lost-revocations.js";
 import { moveKeysView } from "./failback/move-keys.js";
 import { reviewView } from "./failback/review.js";
 import { live } from "./parts/live.js";
@@ -39,9 +40,19 @@ export async function failbackPage({ query, signal }) {
     value: name,
     onchange: () => navigate(href(["failback"], { region: picker.value })),
   });
-  const moves = afterReturn(name, moveKeysView);
-  const review = afterReturn(name, (region, newest) => [disputesView(newest), reviewView(region)]);
-  const start = load(async () => startView(await completeStatus(), name));
+  const review = afterReturn(name, (region, newest) => [disputesView(newest), reviewView(region, newest)]);
+  // Only a key's primary can apply its rolled-back changes.
+  const moves = afterReturn(name, (region, newest) => moveKeysView(region, newest, () => review.reload()));
+  /** @type {ReturnType<typeof load>} */
+  const start = load(async () => {
+    const newest = await completeStatus();
+    const region = regionNamed(newest, name);
+    // A restored region stays fenced until these are decided.
+    return [
+      startView(newest, name),
+      region?.Fenced ? await lostRevocationsView(region, () => start.reload()) : undefined,
+    ];
+  });
   const stageOf = (/** @type {Status} */ newest) => {
     const region = regionNamed(newest, name);
     return JSON.stringify([
@@ -55,8 +66,10 @@ export async function failbackPage({ query, signal }) {
   // A region that has just returned rolls changes back as the records of its peers arrive.
   const rolledBackIn = (/** @type {Status} */ newest) => {
     const region = regionNamed(newest, name);
-    const disputed = newest.Regions.map((site) => bestNode(site)?.Health?.DisputedResources);
-    return JSON.stringify([region && bestNode(region)?.Health?.KeysWithRolledBackChanges, disputed]);
+    const own = region && bestNode(region)?.Health;
+    const all = newest.Regions.map((site) => bestNode(site)?.Health);
+    const merges = all.map((health) => [health?.DisputedResources, health?.MergedChanges]);
+    return JSON.stringify([own?.KeysWithRolledBackChanges, own?.LostRevocations, merges]);
   };
   reloadOnChange(signal, status, rolledBackIn, [review]);
   return page(

@@ -5,6 +5,7 @@ pub(super) mod exclude_replicas;
 pub(super) mod join_council;
 pub(super) mod lift_fence;
 pub(super) mod list_lost_revocations;
+pub(crate) mod merged_changes;
 pub(super) mod record_predecessor;
 pub(super) mod record_return;
 pub(super) mod record_rollback;

@@ -341,6 +341,8 @@ fn incarnation_dismissed_while_lost_cannot_rejoin() {
             resolutions: vec![2],
             is_lost,
             was_restored: false,
+            merged: Vec::new(),
+            merged_count: 0,
         }))
     };
     let mut rows: Vec<Row> = region.state.rows().collect();

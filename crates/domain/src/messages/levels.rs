@@ -4,7 +4,7 @@
 use super::AnyShipment;
 use crate::feature_level::{
     ACCOUNT_FAILBACK_LEVEL, CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL,
-    IDENTIFIED_STATUS_LEVEL, PARCELS_LEVEL,
+    IDENTIFIED_STATUS_LEVEL, MERGED_CHANGES_LEVEL, PARCELS_LEVEL,
 };
 use crate::model::council::Motion;
 use crate::model::key::Key;
@@ -110,6 +110,7 @@ fn level_of_row(row: &Row) -> Option<u32> {
             Some(IDENTIFIED_STATUS_LEVEL)
         }
         Row::Account(row) if !row.former_homes.is_empty() => Some(ACCOUNT_FAILBACK_LEVEL),
+        Row::Loss(row) if row.merged_count > 0 || !row.merged.is_empty() => Some(MERGED_CHANGES_LEVEL),
         Row::Resolution(row) => level_of_motion(&row.motion),
         Row::Ballot(row) => level_of_motion(&row.voted.as_ref()?.motion),
         Row::IamResource(row) if row.had_deny => Some(IDENTIFIED_STATUS_LEVEL),

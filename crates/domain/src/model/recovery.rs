@@ -4,6 +4,6 @@ mod failover;
 mod messages;
 pub(crate) mod rolled_back;
 
-pub use failover::{FailoverProgress, Loss, Yield};
+pub use failover::{FailoverProgress, Loss, MergedChange, MergedKind, Yield};
 pub use messages::{Abandonment, Claim};
 pub use rolled_back::{RolledBackChanges, RotationSetting, Takeover};

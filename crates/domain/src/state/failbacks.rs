@@ -175,7 +175,9 @@ impl State {
 
         // A row that only `region` knew has been reported, but not taken over yet.
         let is_behind = self.outbox_after_keys(region).any(|row| record_moves(row.record))
-            || self.homes_to_take().into_iter().any(moves);
+            || self
+                .home_rows()
+                .any(|row| self.awaits_home(row) && moves(row.id()));
         if is_behind {
             return Some(region);
         }

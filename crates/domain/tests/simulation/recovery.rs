@@ -7,6 +7,7 @@ mod grants;
 pub(crate) mod kmip_objects;
 mod kmip_searches;
 pub(crate) mod lost_primary;
+mod merged_changes;
 mod missed_deletions;
 mod protected_imports;
 pub(crate) mod protected_keys;

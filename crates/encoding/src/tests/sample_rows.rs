@@ -77,7 +77,7 @@ sampled! {
     }
     FailoverProgress { resolution, claims, abstains, yielded_to, yielded_by, behind, yielded_before }
     Yield { incarnation, signature }
-    Loss { region, resolutions, is_lost, was_restored }
+    Loss { region, resolutions, is_lost, was_restored, merged, merged_count }
     RolledBackChanges { key, since, rotation, on_demand_rotations, replicas, moved_to, imported, settings, has_late_grants }
     RotationSetting { automatic, period_days }
     Takeover { stamp, rotation, on_demand_count }

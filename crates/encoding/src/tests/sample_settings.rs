@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kms_domain::model::history::{Dispute, DisputeKind, Edit, History, LastEdit, SettleDisputes, Version};
+use kms_domain::model::recovery::{MergedChange, MergedKind};
 use kms_domain::model::setting::{Setting, Settings, Value};
 
 use super::sample::{Sample, Source, sampled};
@@ -14,6 +15,21 @@ sampled! {
     History { base, known, last_edits, dropped, disputes }
     Version { settings, history }
     SettleDisputes { record, setting, adopts }
+    MergedChange { record, kind, setting, since, arrived }
+}
+
+impl Sample for MergedKind {
+    fn sample(source: &mut Source) -> Self {
+        source.one_of(&[
+            Self::Disabled,
+            Self::Deleted,
+            Self::SettingRemoved,
+            Self::SettingChanged,
+            Self::GrantRevoked,
+            Self::MaterialDeleted,
+            Self::ArrivedInactive,
+        ])
+    }
 }
 
 impl Sample for Arc<History> {

@@ -159,6 +159,8 @@ async fn blocks_of_a_lost_region_outlive_unpairing_and_return() {
             resolutions: vec![2],
             is_lost,
             was_restored: false,
+            merged: Vec::new(),
+            merged_count: 0,
         };
         let (state, index) = peer.disks();
         peer.run_on((

@@ -293,6 +293,7 @@ mod tests {
                 "Status": "Active",
                 "CreationDate": "2025-11-24T16:00:00.123Z",
                 "HomeRegion": "us-east-1",
+                "FormerHomeRegions": [],
                 "Revision": 3,
                 "UnacknowledgedBy": [],
             })

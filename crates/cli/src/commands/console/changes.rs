@@ -1,6 +1,6 @@
 //! The changes that a page may request: what the terminal shows for each, and the call that makes it.
 
-use kms_proto::admin::v1::PromoteAfterLossRequest;
+use kms_proto::admin::v1::{PromoteAfterLossRequest, SettleLostRevocationsRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -36,6 +36,10 @@ pub(super) enum Change {
         /// It can have a tag's key, so it is shown in quotes.
         setting: Reason,
         adopt: bool,
+    },
+    SettleLostRevocation {
+        id: u64,
+        apply: bool,
     },
     SetAccountStatus {
         account_id: Name,
@@ -155,6 +159,14 @@ impl Change {
                     ("Keep the current value", facts, disputes::DISCARD_WARNING.to_owned())
                 }
             }
+            Self::SettleLostRevocation { id, apply } => {
+                let (title, effect) = if *apply {
+                    ("Apply a lost revocation", "The change that the restore has undone is made again.")
+                } else {
+                    ("Discard a lost revocation", "Callers keep the access that was revoked.")
+                };
+                (title, vec![("number", id.to_string())], effect.to_owned())
+            }
             Self::SetAccountStatus { account_id, enabled } => (
                 if *enabled {
                     "Enable an account"
@@ -222,6 +234,14 @@ impl Change {
                 ))
                 .await?;
                 json!({})
+            }
+            Self::SettleLostRevocation { id, apply } => {
+                let request = SettleLostRevocationsRequest {
+                    ids: vec![*id],
+                    all: false,
+                    apply: *apply,
+                };
+                message::of(&session.admin(TIMEOUT)?.call(request).await?)
             }
             Self::SetAccountStatus { account_id, enabled } => {
                 message::of(&accounts::set_status(session, &account_id.to_string(), *enabled).await?)

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use kms_proto::admin::v1::{
     AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
-    ListBlocksRequest, ListKmipObjectsRequest, ListWrappingKeysRequest, RegionStatusRequest,
-    SearchAuditTrailRequest,
+    ListBlocksRequest, ListKmipObjectsRequest, ListUndoneChangesRequest, ListWrappingKeysRequest,
+    RegionStatusRequest, SearchAuditTrailRequest,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::changes::FailoverPlan;
 use crate::commands::audit::{self, checking};
 use crate::commands::recovery::readiness::Readiness;
-use crate::commands::recovery::{council, disputes, failback, failover};
+use crate::commands::recovery::{council, disputes, failback, failover, lost_revocations};
 use crate::commands::region::status::connect_to_leader;
 use crate::connection::Rpc;
 use crate::failure::Failure;
@@ -56,6 +56,9 @@ pub(super) enum Read {
     },
     RolledBackChanges {},
     Disputes {},
+    LostRevocations {},
+    /// What this site has applied without a decision when another returned.
+    MergedChanges {},
     WrappingKeys {},
     Accounts {
         marker: Option<String>,
@@ -132,6 +135,20 @@ impl Read {
                 let all = Box::pin(disputes::fetch(session)).await?.disputes;
                 let listed = &all[..all.len().min(LISTED_KEYS_MAX)];
                 json!({ "Disputes": disputes::to_json(listed), "Count": all.len() })
+            }
+            Self::LostRevocations {} => {
+                let response =
+                    Box::pin(lost_revocations::fetch(&session.admin(TIMEOUT)?, &Page::ALL)).await?;
+                let all = pages::rows(&response, "Revocations");
+                json!({ "Revocations": &all[..all.len().min(LISTED_KEYS_MAX)], "Count": all.len() })
+            }
+            Self::MergedChanges {} => {
+                let request = ListUndoneChangesRequest {
+                    limit: Some(1),
+                    marker: None,
+                };
+                let response = query(session, request).await?;
+                json!({ "MergedChanges": response["MergedChanges"], "Count": response["MergedChangeCount"] })
             }
             Self::WrappingKeys {} => query(session, ListWrappingKeysRequest {}).await?,
             Self::Accounts { marker } => query(session, ListAccountsRequest { limit, marker }).await?,

@@ -1,4 +1,4 @@
-//! `kmsctl disaster settle`, `review`, `adopt`, `discard` and `give-back`: the steps after a lost region has
+//! `kmsctl disaster settle`, `adopt`, `discard` and `give-back`: the steps after a lost region has
 //! returned.
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use kms_proto::admin::v1::{
 use kms_text::count;
 use serde_json::{Value, json};
 
-use super::{disputes, restored_access};
+use super::disputes;
 use crate::commands::multi_region::replication::REFUSED;
 use crate::confirm::confirm;
 use crate::connection::Connection;
@@ -113,35 +113,13 @@ const UNDONE: &[Column] = &[
     ("ROLLED BACK", "/Undone"),
 ];
 
-/// Lists the changes that a failover or restore rolled back in this region. The first page also has the
-/// disputes.
-pub(crate) async fn review(session: &Session, page: &Page) -> Result<(), Failure> {
-    let mut response = fetch(session, page).await?;
-    let disputed = if page.is_first() {
-        disputes::fetch(session).await?.disputes
-    } else {
-        Vec::new()
-    };
-    response["Disputes"] = disputes::to_json(&disputed);
-
-    output::print(session.format(), &response, || {
-        let rows: Vec<Value> = pages::rows(&response, "Keys")
-            .iter()
-            .map(describe_changes)
-            .collect();
-        let changes = match (rows.is_empty(), restored_access::report(&response)) {
-            (true, None) => "no rolled-back changes to review".to_owned(),
-            (true, Some(report)) => report,
-            (false, None) => output::list(&rows, UNDONE),
-            (false, Some(report)) => format!("{}\n\n{report}", output::list(&rows, UNDONE)),
-        };
-
-        if disputed.is_empty() {
-            changes
-        } else {
-            format!("{changes}\n\n{}", disputes::report(&disputed))
-        }
-    })
+/// Formats the rolled-back changes of a response. Returns `None` if there are none.
+pub(super) fn report(response: &Value) -> Option<String> {
+    let rows: Vec<Value> = pages::rows(response, "Keys")
+        .iter()
+        .map(describe_changes)
+        .collect();
+    (!rows.is_empty()).then(|| output::list(&rows, UNDONE))
 }
 
 /// Returns the rolled-back changes as the JSON of ListUndoneChanges.

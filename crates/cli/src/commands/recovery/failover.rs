@@ -63,7 +63,7 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
     Status,
     /// Resolve a split brain after --break-glass by following another region
     Settle(Settle),
-    /// List the changes that a failover or restore rolled back in this region, and disputed settings
+    /// List rolled-back changes, disputes and lost revocations, and what was applied when a site returned
     Review(Page),
     /// Apply rolled-back changes again after failback, or take the returned values of disputed settings
     Adopt(KeySelection),
@@ -205,7 +205,7 @@ impl DisasterCommand {
             Self::Drill(drill) => drill.run(session).await,
             Self::Status => status(session).await,
             Self::Settle(settle) => settle.run(session).await,
-            Self::Review(page) => failback::review(session, page).await,
+            Self::Review(page) => super::review::run(session, page).await,
             Self::Adopt(selection) => failback::settle(session, selection, true).await,
             Self::Discard(discard) => discard.run(session).await,
             Self::GiveBack(give_back) => give_back.run(session).await,

@@ -120,7 +120,8 @@ impl Selection {
     }
 }
 
-async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
+/// Returns the lost revocations as the JSON of ListLostRevocations.
+pub(crate) async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
     let fetched = page.fetch("Revocations", async |limit, marker| {
         let request = ListLostRevocationsRequest { limit, marker };
         Ok(message::of(
@@ -128,6 +129,17 @@ async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
         ))
     });
     fetched.await
+}
+
+/// Describes lost revocations, and how to settle them. Returns `None` if there are none.
+pub(super) fn report(rows: &[Value]) -> Option<String> {
+    (!rows.is_empty()).then(|| {
+        format!(
+            "The restore has undone these revocations. Settle them with `kmsctl disaster revocations apply` or \
+             `discard` in the restored region.\n\n{}",
+            output::list(rows, COLUMNS)
+        )
+    })
 }
 
 /// Shows a restored region's lost revocations on standard error, so that they appear even with `--yes` or
@@ -151,12 +163,8 @@ pub(crate) async fn show(connection: Result<Connection, Failure>) -> usize {
     };
 
     let rows = pages::rows(&response, "Revocations");
-    if !rows.is_empty() {
-        output::print_stderr(&format!(
-            "The restore has undone these revocations. Settle them with `kmsctl disaster revocations apply` or \
-             `discard` in the restored region.\n\n{}\n",
-            output::list(rows, COLUMNS)
-        ));
+    if let Some(report) = report(rows) {
+        output::print_stderr(&format!("{report}\n"));
     }
     let is_undecided =
         |row: &&Value| row["HoldsFence"] == true && row["Accepted"] != true && row["Obstacle"].is_null();

@@ -26,21 +26,23 @@ const REFUSAL_COLUMNS = [
 /**
  * @param {Region} returned
  * @param {Status} status
+ * @param {() => Promise<void>} onMoved
  */
-export function moveKeysView(returned, status) {
+export function moveKeysView(returned, status, onMoved) {
   const holders = status.Regions.filter((region) => region !== returned && !region.Witness);
   return h(
     "div",
     { class: "holders" },
-    holders.map((holder) => holderView(holder, returned.Region)),
+    holders.map((holder) => holderView(holder, returned.Region, onMoved)),
   );
 }
 
 /**
  * @param {Region} holder
  * @param {string} target
+ * @param {() => Promise<void>} onMoved
  */
-function holderView(holder, target) {
+function holderView(holder, target, onMoved) {
   const heading = () => h("h3", {}, `From ${holder.Region}`);
   if (!isServing(holder)) return h("div", { class: "row" }, heading(), badge("Cannot be queried", "warning"));
   const line = kmsctl(holder, "disaster", "give-back", target);
@@ -50,7 +52,7 @@ function holderView(holder, target) {
       result,
       outcomeView(await change(holder, "FailBack", { Region: target }, line), holder.Region, target),
     );
-    await preview.reload();
+    await Promise.all([preview.reload(), onMoved()]);
   };
   const preview = load(async () => {
     const { Keys, Count, Truncated, Accounts } = await read(holder, "PreviewFailback", { Region: target });
@@ -83,7 +85,11 @@ function holderView(holder, target) {
  * @param {string} holder
  * @param {string} target
  */
-function outcomeView({ Moved, Unfinished, Refused, MovedAccounts, UnfinishedAccounts, AccountsProblem }, holder, target) {
+function outcomeView(
+  { Moved, Unfinished, Refused, MovedAccounts, UnfinishedAccounts, AccountsProblem },
+  holder,
+  target,
+) {
   const isComplete = Unfinished === 0 && Refused.length === 0 && !AccountsProblem;
   const title = `${count(Moved, "key")} moved to ${target}`;
   return [
@@ -98,7 +104,12 @@ function outcomeView({ Moved, Unfinished, Refused, MovedAccounts, UnfinishedAcco
         ),
       MovedAccounts > 0 && h("p", {}, `${target} manages ${count(MovedAccounts, "account")} again.`),
       AccountsProblem &&
-        h("p", {}, `${target} does not manage its accounts yet: ${AccountsProblem}.`, UnfinishedAccounts > 0 && " Repeat this step."),
+        h(
+          "p",
+          {},
+          `${target} does not manage its accounts yet: ${AccountsProblem}.`,
+          UnfinishedAccounts > 0 && " Repeat this step.",
+        ),
       Refused.length > 0 &&
         h("p", {}, `The keys below stay in ${holder}. Fix the causes, and repeat this step.`),
     ),

@@ -1,6 +1,6 @@
-// The step of a failback that applies or discards the rolled-back changes.
+// The step of a failback that lists what needs a decision, and what was applied without one.
 
-/** @import { Region, RolledBack } from "../../../types/operator.js" */
+/** @import { Region, RolledBack, Status } from "../../../types/operator.js" */
 /** @import { Column } from "../../shared/table.js" */
 import { h } from "../../shared/dom.js";
 import { count } from "../../shared/format.js";
@@ -8,17 +8,19 @@ import { table } from "../../shared/table.js";
 import { button, command, load, notice, toast } from "../../shared/ui.js";
 import { kmsctl, read } from "../api.js";
 import { change } from "../change.js";
+import { bestNode, isServing } from "../parts/regions.js";
+import { lostRevocationsView } from "./lost-revocations.js";
+import { mergedChangesView } from "./merged.js";
 
 /**
- * Whether the region can make some of a key's changes again without help. Only the key's owner can repeat the others.
- * @param {RolledBack} row
+ * @param {Region} region The region that has returned.
+ * @param {Status} status
  */
-function canApply({ RotationPeriodDays, ReplicaRegions }) {
-  return RotationPeriodDays !== undefined || ReplicaRegions.length > 0;
-}
-
-/** @param {Region} region The region that has returned. */
-export function reviewView(region) {
+export function reviewView(region, status) {
+  const sites = status.Regions.filter((site) => !site.Witness && isServing(site));
+  // Only a key's primary can make changes again, and only these. The key's owner must repeat the others.
+  const canApply = (/** @type {RolledBack} */ { PrimaryRegion, RotationPeriodDays, ReplicaRegions }) =>
+    PrimaryRegion === region.Region && (RotationPeriodDays !== undefined || ReplicaRegions.length > 0);
   /**
    * @param {boolean} adopts
    * @param {string} [key] The only key to settle.
@@ -53,10 +55,19 @@ export function reviewView(region) {
     { label: "Rolled back", class: "wide", cell: (row) => row.Undone },
     { label: "Actions", class: "actions", cell: actions },
   ];
+  /** @type {ReturnType<typeof load>} */
   const view = load(async () => {
-    const { Keys, Count } = await read(region, "RolledBackChanges", {});
+    const reload = () => view.reload();
+    const [{ Keys, Count }, lost, merged] = await Promise.all([
+      read(region, "RolledBackChanges", {}),
+      lostRevocationsView(region, reload),
+      mergedChangesView(sites, region, reload),
+    ]);
     const listing = command(kmsctl(region, "disaster", "review"));
-    if (Count === 0) return [notice("ok", "No rolled-back changes to review"), listing];
+    if (Count === 0) {
+      const isEmpty = !lost && !merged && !sites.some((site) => bestNode(site)?.Health?.DisputedResources);
+      return [isEmpty && notice("ok", "No rolled-back changes to review"), lost, merged, listing];
+    }
     const text =
       "Applying restores the rotation settings and replicas of keys whose primary is back. Key owners must repeat all " +
       "other changes themselves. Discard what remains.";
@@ -71,6 +82,8 @@ export function reviewView(region) {
         Keys.some(canApply) && button("Apply all again", () => settle(true), { kind: "primary" }),
         button("Discard all", () => settle(false)),
       ),
+      lost,
+      merged,
       listing,
     ];
   });

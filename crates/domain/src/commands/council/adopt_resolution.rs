@@ -58,6 +58,8 @@ pub(crate) fn handle(state: &State, resolution: &Resolution) -> Outcome {
             resolutions,
             is_lost: region != own && resolution.motion.leaves_out(region),
             was_restored: state.was_restored(region) || readmits_new_incarnation(state, resolution, region),
+            merged: Vec::new(),
+            merged_count: 0,
         })));
     }
     Ok((Reply::Done, changes))

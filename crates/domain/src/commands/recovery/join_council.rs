@@ -117,6 +117,8 @@ fn write_losses(state: &State, own: &RegionName, all: &[&Resolution], changes: &
             resolutions,
             is_lost: region != own && before.is_none_or(|loss| loss.is_lost),
             was_restored: before.is_some_and(|loss| loss.was_restored),
+            merged: before.map(|loss| loss.merged.clone()).unwrap_or_default(),
+            merged_count: before.map_or(0, |loss| loss.merged_count),
         })));
     }
 }

@@ -1,6 +1,8 @@
 //! The record of a lost region, and an orphan's progress towards a new primary.
 
-use crate::vocabulary::{Incarnation, RegionName};
+use crate::model::multi_region::RecordId;
+use crate::model::setting::Setting;
+use crate::vocabulary::{Incarnation, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -16,6 +18,44 @@ pub struct Loss {
     /// Whether the region was readmitted as a new incarnation, which may not know everything that the
     /// previous one did.
     pub was_restored: bool,
+    /// The first of the changes that this site has merged from the region since its newest loss.
+    pub merged: Vec<MergedChange>,
+    /// The number of all those changes.
+    pub merged_count: u64,
+}
+
+/// A change that only a lost region had, and that took effect here without a decision when it returned.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MergedChange {
+    /// The key or identity.
+    pub record: RecordId,
+    /// What happened to it.
+    pub kind: MergedKind,
+    /// The setting, if the kind is about one.
+    pub setting: Option<Setting>,
+    /// The time of the change if that is known, and otherwise of the failover.
+    pub since: Timestamp,
+    /// When it arrived here.
+    pub arrived: Timestamp,
+}
+
+/// The kind of a [`MergedChange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MergedKind {
+    /// A key, an account or an access key was disabled.
+    Disabled,
+    /// An identity was deleted.
+    Deleted,
+    /// A setting was removed.
+    SettingRemoved,
+    /// A setting got another value.
+    SettingChanged,
+    /// A grant of the key was revoked or retired.
+    GrantRevoked,
+    /// The key's imported material was deleted.
+    MaterialDeleted,
+    /// An access key was created, and is stored as inactive.
+    ArrivedInactive,
 }
 
 /// An orphan's progress in finding a new primary for its key.

@@ -167,6 +167,8 @@ impl Scene {
             resolutions: vec![LOSS],
             is_lost: true,
             was_restored: false,
+            merged: Vec::new(),
+            merged_count: 0,
         })))
         .with_copy(|copy| (copy.role, copy.shared_revision) = (Role::Replica, REVISION))
         .with_epoch(AFTER_LOSS, PEER)

@@ -15,8 +15,9 @@ use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::{Key, WrappedMaterial};
 use kms_domain::model::multi_region::{Possession, Shipment, ShipmentBody, Tombstone};
 use kms_domain::model::recovery::{Abandonment, Claim, RolledBackChanges, RotationSetting, Takeover};
-use kms_domain::model::recovery::{FailoverProgress, Loss};
+use kms_domain::model::recovery::{FailoverProgress, Loss, MergedChange, MergedKind};
 use kms_domain::model::rows::Region;
+use kms_domain::model::setting::Setting;
 use kms_domain::vocabulary::Incarnation;
 use kms_domain::{Command, Row};
 
@@ -246,6 +247,20 @@ pub(super) fn council_rows() -> Vec<(&'static str, Row)> {
         resolutions: vec![7, 9],
         is_lost: true,
         was_restored,
+        merged: Vec::new(),
+        merged_count: 0,
+    };
+    let merged = MergedChange {
+        record: key().into(),
+        kind: MergedKind::SettingRemoved,
+        setting: Some(Setting::Tag("team".to_owned())),
+        since: NOW,
+        arrived: NOW.plus_ms(1),
+    };
+    let returned = Loss {
+        merged: vec![merged],
+        merged_count: 2,
+        ..row_of_loss(false)
     };
     let mut restored = key_row();
     if let Some(copy) = &mut restored.multi_region {
@@ -270,6 +285,7 @@ pub(super) fn council_rows() -> Vec<(&'static str, Row)> {
         ),
         ("loss", Row::Loss(Arc::new(row_of_loss(false)))),
         ("loss-of-a-life", Row::Loss(Arc::new(row_of_loss(true)))),
+        ("loss-with-merged-changes", Row::Loss(Arc::new(returned))),
         ("key-from-a-backup", Row::Key(Arc::new(restored))),
         ("doubted-region", Row::Region(Arc::new(doubted))),
         ("aside", Row::Aside(Arc::new(rolled_back_changes()))),
