@@ -132,6 +132,7 @@ impl AdminCall {
             lost_revocations: state.outstanding_revocations(None).take(1).count() as u64,
             undecided_revocations: 0,
             disputed_resources: None,
+            merged_changes: state.losses().map(|loss| loss.merged_count).sum(),
             peers: state.peers().map(|peer| self.peer_health(state, peer)).collect(),
         };
 
