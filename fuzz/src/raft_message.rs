@@ -99,6 +99,5 @@ fn membership() -> pb::Membership {
             address: String::new(),
             ..member(4)
         }],
-        generation: 0,
     }
 }

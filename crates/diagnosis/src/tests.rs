@@ -351,6 +351,9 @@ fn restored_region_gets_the_remaining_readmission_steps() {
     world.restore(AP, "NOT_READMITTED");
     assert!(matches!(needs_break_glass(&world), Action::Readmit { .. }));
     world.restore(EU, "NOT_READMITTED");
+    for (from, to) in [(US, EU), (US, AP), (EU, AP), (AP, EU)] {
+        world.silence(from, to, 500);
+    }
     assert!(matches!(needs_break_glass(&world), Action::Refound { .. }));
 }
 

@@ -257,6 +257,8 @@ impl Admin for Service {
         promote_kmip_object: admin::PromoteKmipObjectRequest => admin::PromoteKmipObjectResponse,
         approve: admin::ApproveRequest => admin::ApproveResponse,
         check_approval: admin::CheckApprovalRequest => admin::CheckApprovalResponse,
+        rebuild_node: admin::RebuildNodeRequest => admin::RebuildNodeResponse,
+        test_decryption: admin::TestDecryptionRequest => admin::TestDecryptionResponse,
         create_proxy_store: admin::CreateProxyStoreRequest => admin::CreateProxyStoreResponse,
         list_proxy_stores: admin::ListProxyStoresRequest => admin::ListProxyStoresResponse,
         describe_proxy_store: admin::DescribeProxyStoreRequest => admin::DescribeProxyStoreResponse,

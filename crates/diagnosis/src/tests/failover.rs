@@ -91,10 +91,8 @@ fn losing_the_majority_suggests_break_glass() {
         (Kind::RegionUnreachable, Failing, US),
         (Kind::RegionUnreachable, Failing, AP),
     ]);
-    assert_eq!(
-        report.problems[0].commands,
-        ["kmsctl -c eu-west-1 recover --break-glass"]
-    );
+    assert_eq!(report.problems[0].commands, ["kmsctl -c eu-west-1 recover"]);
+    assert_eq!(report.plan[0].decision, Some(Decision::BreakGlass));
 }
 
 #[test]
@@ -137,6 +135,8 @@ fn region_restored_from_before_pairing_is_not_told_to_unfence() {
     let mut world = World::healthy();
     world.restore(US, "NO_PEERS");
     world.health(US, |health| health.peers.clear());
+    world.silence(EU, US, 500);
+    world.silence(AP, US, 500);
     let report = world.expect(&[(Kind::Fenced, Failing, US)]);
     let actions: Vec<_> = report.plan.iter().map(|step| &step.action).collect();
     assert!(!actions.contains(&&Action::Unfence), "{actions:?}");

@@ -103,6 +103,7 @@ impl Recovery<'_> {
             let keys = count(outcome.unfinished, "key");
             return Err(Failure::NotYet(format!("{region} has not accepted {keys} yet")));
         }
+        failback::check_accounts_arrived(&outcome, region)?;
 
         // Such a key still works, and is managed where it is.
         if let Some(first) = outcome.refused.first() {

@@ -242,7 +242,8 @@ fn due_steps<'p>(plan: &'p [Step], done: &[Step]) -> Vec<&'p Step> {
     let mut due: Vec<&Step> = Vec::new();
     for step in plan {
         let is_once = matches!(step.action, Action::AdoptChanges | Action::FailBack { .. });
-        if !(is_once && done.contains(step)) && !due.iter().any(|earlier| share_region(earlier, step)) {
+        let is_finished = is_once && done.contains(step);
+        if !is_finished && !due.iter().any(|earlier| share_region(earlier, step)) {
             due.push(step);
         }
     }
