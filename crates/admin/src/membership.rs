@@ -72,6 +72,16 @@ impl AdminCall {
     ) -> Result<v1::RemoveNodeResponse, OperationError> {
         self.await_missed_revocations().await?;
 
+        // Another operator may have replaced the disk since the caller looked.
+        let is_other_disk = |member: &v1::Member| {
+            member.node_id == request.node_id
+                && request.store_id.as_ref().is_some_and(|id| *id != member.store_id)
+        };
+        if members(&self.raft.status()).iter().any(is_other_disk) {
+            let text = format!("node {} has another disk than the request names", request.node_id);
+            return Err(KmsError::IdentityConflict(text).into());
+        }
+
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.raft.remove_node(request.node_id, deadline).await?;
 

@@ -148,7 +148,7 @@ impl AdminCall {
 
     pub(crate) async fn test_decryption(
         &self,
-        _: v1::TestDecryptionRequest,
+        request: v1::TestDecryptionRequest,
     ) -> Result<v1::TestDecryptionResponse, OperationError> {
         let view = self.view().await?;
         let keys = view.state.key_count() as u64;
@@ -156,11 +156,13 @@ impl AdminCall {
         let parts = self.parts();
         let tested = blocking(move || {
             verify_secrets(&parts.keyring, &view.state).map_err(|error| error.to_string())?;
-            rebuild::forget(&parts.config.data_dir).map_err(|error| error.to_string())
+            if request.ends_recovery {
+                rebuild::forget(&parts.config.data_dir).map_err(|error| error.to_string())?;
+                *lock(&parts.rebuilder.unfinished) = None;
+            }
+            Ok(())
         });
         tested.await?.map_err(KmsError::Internal)?;
-
-        *lock(&self.rebuilder.unfinished) = None;
         Ok(v1::TestDecryptionResponse { keys })
     }
 }

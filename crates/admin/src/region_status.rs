@@ -36,6 +36,7 @@ impl AdminCall {
             leader_id: status.leader,
             term: status.term,
             last_log_index: status.last_log_index.unwrap_or(0),
+            last_log_term: Some(self.disk.log().last().map_or(0, |last| last.term)),
             applied_index: view.applied_index().unwrap_or(0),
             committed_index: status.committed_index.unwrap_or(0),
             snapshot_index: status.snapshot_index.unwrap_or(0),

@@ -150,6 +150,7 @@ async fn stale_leader_does_not_advise_removing_healthy_nodes() -> anyhow::Result
     cluster.node(&old).signal(Signal::SIGCONT)?;
     let request = RemoveNodeRequest {
         node_id: others[0].id,
+        store_id: None,
     };
     let refused = cluster.admin(&old)?.remove_node(within(request, CALL)).await;
     for node in &others {

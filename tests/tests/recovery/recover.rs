@@ -89,6 +89,56 @@ async fn lost_node_and_lost_quorum_are_recovered_under_the_old_ids() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
+async fn empty_node_is_not_restored_beside_a_quorum_that_the_operator_cannot_reach() -> anyhow::Result<()> {
+    let scene = Scene::start(&[(US, 3)], "").await?;
+    scene.lose_disks(US, &[3]).await?;
+    scene
+        .retry("kmsctl status > status || true; tr -s ' \\n' ' ' < status | grep 'emptied or replaced'")
+        .await?;
+
+    // Carol's file names only the last node.
+    scene
+        .run(r#"sed -i -E 's/^(admin_endpoints = \[).*, ("[^"]*"\])/\1\2/' prod/operators/carol/kmsctl.toml"#)
+        .await?;
+    let (status, printed) = scene.kmsctl("carol", &format!("recover --yes {GONE}")).await?;
+    ensure!(
+        status != 0 && printed.contains("is running with its data"),
+        "{printed}"
+    );
+
+    let printed = scene.recover(GONE).await?;
+    assert!(!printed.contains("Restore"), "{printed}");
+    scene.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn recovery_that_waits_for_another_site_keeps_its_last_step() -> anyhow::Result<()> {
+    let Some(scene) = Scene::two_sites(1).await? else {
+        return Ok(());
+    };
+    scene.lose_disks(US, &[1]).await?;
+    scene.plans("restore").await?;
+    scene.kill(EU, &[1])?;
+    scene
+        .expect(&format!("recover --yes {GONE}"), 10, "done     Restore")
+        .await?;
+    scene.plans("finish").await?;
+
+    scene.start_nodes()?;
+    scene.all_respond().await?;
+    let printed = scene.recover("").await?;
+    assert!(
+        printed.contains("done     Recreate any lost replicas"),
+        "{printed}"
+    );
+    scene.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn site_fails_over_and_back_and_a_witness_is_created_again() -> anyhow::Result<()> {
     let Some(mut scene) = Scene::two_sites(1).await? else {
         return Ok(());

@@ -46,7 +46,7 @@ pub(super) fn of_pairing(request: &v1::PairRegionRequest, state: &State) -> Vec<
     });
 
     // A witness that was created again has pinned nobody, and has no secret to give away.
-    if is_known || own.is_witness {
+    if is_known || (own.is_witness && pinned.is_none()) {
         vec![identity.name.clone(), own.name.to_string()]
     } else {
         Vec::new()

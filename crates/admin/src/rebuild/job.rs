@@ -133,9 +133,16 @@ impl Job {
             None if is_formatted(&rebuilder.config.data_dir) => Err(refused(format!(
                 "node {node_id} is sealed, and may have data: unseal it first"
             ))),
-            Some(node) if self.has_data() && node.raft.has_quorum() && !self.is_rolled_back() => {
+            Some(node) if self.has_data() && node.raft.has_quorum() && !self.is_dispensable(rebuilder) => {
                 Err(refused(format!(
                     "node {node_id} belongs to a working quorum of {region}, so its data is not replaced"
+                )))
+            }
+            // The node is being rejected by members that the operator may not reach. They have newer data than a backup.
+            Some(node) if self.request.restores && !self.has_data() && node.raft.exclusion().is_some() => {
+                Err(refused(format!(
+                    "another node of {region} is running with its data, and has just contacted node {node_id}: make sure \
+                     that `kmsctl status` reaches it"
                 )))
             }
             _ => Ok(()),
@@ -147,6 +154,20 @@ impl Job {
         self.node
             .as_ref()
             .is_some_and(|node| !node.raft.member_ids().is_empty())
+    }
+
+    /// Whether a quorum's data is outdated, or is the second of two restores that were started at the same time.
+    fn is_dispensable(&self, rebuilder: &Rebuilder) -> bool {
+        let is_lone_restore = self.node.as_ref().is_some_and(|node| {
+            let is_fenced = node
+                .raft
+                .view()
+                .state
+                .region()
+                .is_some_and(|region| region.fenced);
+            is_fenced && node.raft.member_ids().len() == 1 && rebuilder.status().is_restored
+        });
+        self.is_rolled_back() || (is_lone_restore && !self.request.restores)
     }
 
     fn is_rolled_back(&self) -> bool {

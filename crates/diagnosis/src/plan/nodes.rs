@@ -71,7 +71,7 @@ impl<'a> RegionPlan<'_, 'a> {
         self.region.fence_cause() == Some("ROLLED_BACK")
     }
 
-    /// Chooses the node with the longest log, if the region's disks cannot give it a current quorum.
+    /// Chooses the node with the newest log, if the region's disks cannot give it a current quorum.
     fn node_to_restore_on(&self) -> Option<&'a RegionStatusResponse> {
         let region = self.region;
         let candidates = region
@@ -79,18 +79,24 @@ impl<'a> RegionPlan<'_, 'a> {
             .iter()
             .copied()
             .filter(|node| !region.is_replaced(node));
-        let longest = candidates
-            .rev()
-            .max_by_key(|node| (!has_no_data(node), node.last_log_index));
+
+        // A deposed leader's log can be longer than one with later, committed entries. The previous release reports no term.
+        let has_terms = candidates
+            .clone()
+            .all(|node| has_no_data(node) || node.last_log_term.is_some());
+        let newest = candidates.rev().max_by_key(|node| {
+            let term = node.last_log_term.filter(|_| has_terms);
+            (!has_no_data(node), term, node.last_log_index)
+        });
         if self.is_rolled_back() {
-            return longest;
+            return newest;
         }
 
         // Without an empty node, the missing ones are only down. So they are if the disks that respond are a majority.
-        let voters = longest?.members.iter().filter(|member| member.voter);
+        let voters = newest?.members.iter().filter(|member| member.voter);
         let present = voters.clone().filter(|member| self.responds_as(member)).count();
         let has_empty_node = region.nodes.iter().any(|node| has_no_data(node));
-        longest.filter(|_| !region.has_quorum() && has_empty_node && present * 2 <= voters.count())
+        newest.filter(|_| !region.has_quorum() && has_empty_node && present * 2 <= voters.count())
     }
 
     fn responds_as(&self, member: &Member) -> bool {

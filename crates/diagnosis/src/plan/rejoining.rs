@@ -166,7 +166,10 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
         });
 
         let decision = (voting.count() * 2 <= members).then_some(Decision::BreakGlass);
-        let description = format!("Have {} readmit {name} to the council.", by.name);
+        let description = format!(
+            "Have {} readmit {name} to the council, and manage its keys until it has caught up.",
+            by.name
+        );
         self.add(Action::Readmit { by: by.name.clone() }, decision, description);
     }
 

@@ -85,7 +85,7 @@ pub enum Action {
 
 impl Action {
     /// Whether the step needs no other region.
-    pub(super) const fn concerns_nodes(&self) -> bool {
+    pub const fn concerns_nodes(&self) -> bool {
         matches!(
             self,
             Self::Unseal | Self::Restore { .. } | Self::CreateWitness | Self::AddNode { .. }

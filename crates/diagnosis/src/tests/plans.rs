@@ -78,6 +78,28 @@ fn empty_site_is_restored_before_it_is_paired_and_readmitted() {
 }
 
 #[test]
+fn restore_prefers_a_later_term_to_a_longer_log() {
+    let mut world = World::with_disks();
+    world.empty(US, &[3]);
+    world.health(US, |health| health.has_quorum = false);
+    for from in [EU, AP] {
+        world.silence(from, US, 250_000);
+    }
+
+    // Nodes 4 and 5 are gone too, so two disks are no majority.
+    for node in world.nodes(US).take(2) {
+        let lost = [4, 5].map(|node_id| Member {
+            node_id,
+            voter: true,
+            ..Member::default()
+        });
+        node.members.extend(lost);
+        (node.last_log_term, node.last_log_index) = (Some(node.node_id), 100 - node.node_id);
+    }
+    assert_eq!(world.plan()[0].0, Action::Restore { node_id: 2 });
+}
+
+#[test]
 fn empty_nodes_are_not_restored_while_the_other_sites_reach_the_real_ones() {
     let mut world = World::with_disks();
     world.empty(US, &[1, 2, 3]);

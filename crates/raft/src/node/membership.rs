@@ -15,6 +15,9 @@ use super::levels;
 use crate::error::MembershipError;
 use crate::type_config::{Member, NodeId, StoredMembership, removed_as, removed_from, removed_since};
 
+/// How far the generation of a new member may exceed those of all earlier ones.
+const GENERATION_LEAD_MAX: u32 = 20;
+
 /// Polling interval for conditions that openraft has no notification for.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -118,6 +121,17 @@ impl Node {
             return Err(MembershipError::Refused(
                 "a node id can be reused only once the region's upgrade is complete".to_owned(),
             ));
+        }
+
+        // Every restore needs a generation above all earlier ones, so none may use up the numbers.
+        let members = membership.nodes().map(|(_, member)| member.generation);
+        let newest = members
+            .chain(removed.keys().map(|(_, generation)| *generation))
+            .max();
+        if generation > newest.unwrap_or(0) + GENERATION_LEAD_MAX {
+            return Err(MembershipError::Refused(format!(
+                "node {node_id} has generation {generation}, which is far above the region's: empty its data folder"
+            )));
         }
 
         let found = found.map_err(MembershipError::Refused)?;

@@ -9,6 +9,7 @@ use crate::commands::approve;
 use crate::commands::recovery::lost_revocations;
 use crate::confirm::{confirm, is_interactive};
 use crate::failure::Failure;
+use crate::output;
 use crate::session::TIMEOUT;
 
 impl Recovery<'_> {
@@ -88,6 +89,16 @@ impl Recovery<'_> {
     pub(super) fn secret(&mut self, region: &str, provider: &str) -> Result<SealSecret, Failure> {
         if let Some(secret) = self.secrets.get(region) {
             return Ok(secret.clone());
+        }
+
+        // The nodes of one region must never receive the secret of another.
+        if self.arguments.secret.provider().is_some() && self.secret_owner.as_deref() != Some(region) {
+            return Err(Failure::Undecided(format!(
+                "{region} needs its own secret: repeat the command with its files, and name it with --context"
+            )));
+        }
+        if self.arguments.secret.provider().is_none() {
+            output::print_stderr(&format!("{region} needs the secret of its seal."));
         }
         let secret = self.arguments.secret.read(provider)?;
         self.secrets.insert(region.to_owned(), secret.clone());

@@ -205,9 +205,10 @@ impl Recovery<'_> {
                 self.rebuild(node, request).await?;
             }
             self.unseal(site).await?;
-            if member.is_some() {
+            if let Some(member) = member {
+                let store_id = Some(member.store_id.clone());
                 connection
-                    .call_with(Repeat::Unsafe, RemoveNodeRequest { node_id })
+                    .call_with(Repeat::Unsafe, RemoveNodeRequest { node_id, store_id })
                     .await?;
             }
         }
@@ -247,12 +248,12 @@ impl Recovery<'_> {
             .iter()
             .filter(|site| site.has_quorum() && !is_tested(site))
         {
-            self.test_nodes(site).await?;
+            self.test_nodes(site, false).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn test_nodes(&self, site: &Site) -> Result<(), Failure> {
+    pub(super) async fn test_nodes(&self, site: &Site, ends_recovery: bool) -> Result<(), Failure> {
         let members = site.best.iter().flat_map(|best| &best.members);
         let mut nodes: Vec<&Node> = site.nodes.iter().collect();
         nodes.retain(|node| {
@@ -263,16 +264,21 @@ impl Recovery<'_> {
 
         // The restored node comes last, because its test records that nothing is left to do.
         nodes.sort_by_key(|node| node.status.is_restored);
-        let mut keys = 0;
+        let (mut keys, mut tested) = (0, 0_usize);
         for node in &nodes {
             let connection = node.session.admin(TRANSFER_TIMEOUT)?;
-            keys = connection.call(TestDecryptionRequest {}).await?.keys;
+            match connection.call(TestDecryptionRequest { ends_recovery }).await {
+                Ok(response) => (keys, tested) = (response.keys, tested + 1),
+                // A node of the previous release cannot be tested, and the count below omits it.
+                Err(failure) if failure.is_unimplemented() => {}
+                Err(failure) => return Err(failure),
+            }
         }
 
-        if site.is_witness {
+        if site.is_witness || keys == 0 {
             return Ok(());
         }
-        let (keys, nodes) = (count(keys, "key"), count(nodes.len(), "node"));
+        let (keys, nodes) = (count(keys, "key"), count(tested, "node"));
         say(
             self.session,
             &format!("tested   {}: decrypted {keys} on {nodes}", site.name),

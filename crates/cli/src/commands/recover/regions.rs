@@ -127,7 +127,24 @@ impl Recovery<'_> {
             .iter()
             .flat_map(|best| &best.health)
             .flat_map(|health| &health.peers);
-        for peer in peers.filter(|peer| has_replicas && !peer.witness && peer.problem.is_none()) {
+        let mut is_complete = true;
+        for peer in peers.filter(|peer| has_replicas && !peer.witness) {
+            // Only a replica's primary knows of it, so the step stays in the plan until every site has had its turn.
+            if peer.problem.is_some() {
+                if survey.site(step, &peer.region).is_ok_and(Site::has_quorum) {
+                    return Err(Failure::NotYet(format!(
+                        "{region} does not reach {} yet",
+                        peer.region
+                    )));
+                }
+                self.note(format!(
+                    "{} is down. Repeat the command when it is back, so that it recreates any replicas that {region} has lost.",
+                    peer.region
+                ))?;
+                is_complete = false;
+                continue;
+            }
+
             let request = RemakeReplicasRequest {
                 region: region.clone(),
                 as_primary: false,
@@ -153,12 +170,12 @@ impl Recovery<'_> {
         let lost = Box::pin(checking::acknowledge_all_losses(&site.session, silent, reason)).await?;
         if lost > 0 {
             self.note(format!(
-                "Recorded the loss of {} of {region}.",
+                "Recorded the loss of {} of {region}. An audit archive keeps the records that had reached it.",
                 count(lost, "audit trail")
             ))?;
         }
 
-        self.test_nodes(site).await
+        self.test_nodes(site, is_complete).await
     }
 
     async fn adopt_changes(&mut self, site: &Site) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! Chooses the next step of a plan, and repeats it while it may still succeed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::time::Duration;
 
@@ -29,6 +29,8 @@ pub(super) struct Recovery<'r> {
     pub(super) session: &'r Session,
     /// The secret that opens each region's seals, once it has been read.
     pub(super) secrets: BTreeMap<String, SealSecret>,
+    /// The region whose secret the options name. `None` if that is unclear.
+    pub(super) secret_owner: Option<String>,
     /// The decisions that were made at the terminal, each with its region.
     pub(super) answers: Vec<(String, Decision)>,
     /// The regions whose loss was accepted at the terminal.
@@ -52,6 +54,7 @@ impl<'r> Recovery<'r> {
             arguments,
             session,
             secrets: BTreeMap::new(),
+            secret_owner: None,
             answers: Vec::new(),
             accepted_losses: Vec::new(),
             sources: Vec::new(),
@@ -79,6 +82,7 @@ impl<'r> Recovery<'r> {
             return Ok(Vec::new());
         }
 
+        self.secret_owner = survey.secret_owner(self.session);
         say(self.session, &format!("{}\n", render::plan(&survey.plan)))?;
         if self.arguments.dry_run {
             for step in due_steps(&survey.plan, &[]) {
@@ -95,7 +99,19 @@ impl<'r> Recovery<'r> {
         if shown.iter().all(|step| step.action == Action::ByHand) {
             return Ok(());
         }
-        confirm("The plan above will be carried out.", self.arguments.yes)?;
+        let options: BTreeSet<&str> = shown
+            .iter()
+            .filter_map(|step| step.decision)
+            .map(Decision::option)
+            .collect();
+        let mut question = "The plan above will be carried out.".to_owned();
+        if !options.is_empty() {
+            question += &format!(
+                " Its decisions are separate: {}.",
+                Vec::from_iter(options).join(", ")
+            );
+        }
+        confirm(&question, self.arguments.yes)?;
 
         let mut confirmed = shown.to_vec();
         let mut failed: Vec<(Step, Failure)> = Vec::new();
@@ -146,6 +162,14 @@ impl<'r> Recovery<'r> {
         };
         if step.decision == Some(Decision::DisksAreGone) && !confirmed.iter().any(was_seen) {
             say(self.session, &format!("\n{}\n", render::plan(plan)))?;
+
+            // The options were given for a lesser step, such as replacing one node.
+            if self.arguments.yes && !matches!(step.action, Action::AddNode { .. }) {
+                return Err(Failure::Undecided(format!(
+                    "the plan has changed, and now replaces the data of {}: check why, and repeat the command to go on",
+                    step.region
+                )));
+            }
             confirm("The plan has changed, as shown above.", self.arguments.yes)?;
             *confirmed = plan.to_vec();
         }
@@ -241,7 +265,10 @@ impl<'r> Recovery<'r> {
 fn due_steps<'p>(plan: &'p [Step], done: &[Step]) -> Vec<&'p Step> {
     let mut due: Vec<&Step> = Vec::new();
     for step in plan {
-        let is_once = matches!(step.action, Action::AdoptChanges | Action::FailBack { .. });
+        let is_once = matches!(
+            step.action,
+            Action::AdoptChanges | Action::FailBack { .. } | Action::Finish { .. }
+        );
         let is_finished = is_once && done.contains(step);
         if !is_finished && !due.iter().any(|earlier| share_region(earlier, step)) {
             due.push(step);

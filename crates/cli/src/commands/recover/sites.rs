@@ -1,5 +1,7 @@
 //! Finds the nodes and the connections that a step needs among the observations.
 
+use std::collections::BTreeSet;
+
 use hyper::Uri;
 use kms_diagnosis::{Observations, RegionLayout, Step, diagnose, layout};
 use kms_proto::admin::v1::RegionStatusResponse;
@@ -68,6 +70,23 @@ impl Survey {
     pub(super) fn site(&self, step: &Step, name: &str) -> Result<&Site, Failure> {
         let found = self.cluster_of(step).find(|site| site.name == name);
         found.ok_or_else(|| Failure::Usage(format!("kmsctl.toml has no operator's context for {name}")))
+    }
+
+    /// Returns the only region whose nodes the plan may have to open, or else the one that `--context` names.
+    pub(super) fn secret_owner(&self, session: &Session) -> Option<String> {
+        let steps = self.plan.iter().filter(|step| step.action.concerns_nodes());
+        let mut regions: BTreeSet<&String> = steps.map(|step| &step.region).collect();
+        if regions.len() == 1 {
+            return regions.pop_first().cloned();
+        }
+
+        let selected = session
+            .context_name()
+            .ok()
+            .filter(|_| session.selects_context_or_node())?;
+        let mut sites = self.sites.iter();
+        let site = sites.find(|site| site.session.context_name().is_ok_and(|name| name == selected))?;
+        Some(site.name.clone())
     }
 
     pub(super) fn cluster_of(&self, step: &Step) -> impl Iterator<Item = &Site> + use<'_> {

@@ -77,7 +77,10 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
     )?;
     require_serving_node(session).await?;
     let copy = TrailCopy::start(session.admin(audit::TIMEOUT)?, node_id).await?;
-    let request = RemoveNodeRequest { node_id };
+    let request = RemoveNodeRequest {
+        node_id,
+        store_id: None,
+    };
     let value = message::of(
         &session
             .admin(LONG_TIMEOUT)?

@@ -161,7 +161,13 @@ async fn remove(
     let admin = installation.connect(region, admins, CHANGE_TIMEOUT)?;
     let attempt = async || {
         let result = admin
-            .call_with(Repeat::Unsafe, RemoveNodeRequest { node_id })
+            .call_with(
+                Repeat::Unsafe,
+                RemoveNodeRequest {
+                    node_id,
+                    store_id: None,
+                },
+            )
             .await;
         let Err(failure) = result else {
             return Ok(());

@@ -61,6 +61,9 @@ pub(in crate::commands) fn plan(steps: &[Step]) -> String {
         let remark = match (&step.action, step.decision) {
             (Action::ByHand, _) => " (by hand)".to_owned(),
             (_, Some(decision)) => format!(" (your decision: {})", decision.option()),
+            (Action::FailOver { .. }, None) => {
+                " (not needed if you can start its nodes soon, even without their disks)".to_owned()
+            }
             (_, None) => String::new(),
         };
         let number = format!("{:>3}. ", index + 1);
