@@ -211,7 +211,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     let started = Instant::now();
     let wrong = kmsd(&cluster, &["restore", "--config", &config, "--from", &file]).unwrap_err();
     assert!(
-        wrong.to_string().contains("set node_id to 4 or higher"),
+        wrong.to_string().contains("is not empty"),
         "{wrong}"
     );
     let first = restore(&mut cluster, LOST, ["--from", &file]).await?;

@@ -149,7 +149,7 @@ fn wrong_root_key_is_rejected() {
     assert!(matches!(refused, StorageError::RootKey(_)));
     let message = refused.to_string();
     assert!(
-        message.contains("a different root key") && message.contains("give the node"),
+        message.contains("a different root key") && message.contains("kmsctl recover"),
         "{message}"
     );
 }

@@ -301,6 +301,8 @@ async fn exactly_the_listed_calls_need_approval() -> anyhow::Result<()> {
         PairRegion: PairRegionRequest { identity: peer(2) };
         AddKmipDevice: AddKmipDeviceRequest { fingerprint: "a".into() };
         AddKmipDevice: AddKmipDeviceRequest { fingerprint: "b".into() };
+        RebuildNode: RebuildNodeRequest {};
+        RebuildNode: RebuildNodeRequest { accept_loss: true };
         RecoverKey: RecoverKeyRequest {};
         RecoverKey: RecoverKeyRequest { accept_incomplete: true };
         RecoverKmipObject: RecoverKmipObjectRequest {};

@@ -23,7 +23,10 @@ export function planCard({ Plan, Pending }) {
     ),
   );
   return card(
-    { title: "Recovery plan", description: "The command below takes these steps, and asks for each decision." },
+    {
+      title: "Recovery plan",
+      description: "The command below takes these steps, and asks for each decision.",
+    },
     h("ol", {}, steps),
     command(kmsctl(undefined, "recover")),
   );
