@@ -231,17 +231,20 @@ pub(crate) fn has_keys_of(state: &State, region: &RegionName) -> bool {
     })
 }
 
-/// Whether `region` has the keys that would move to it, and their handovers would not queue behind many other records.
+/// Whether `region` has the identities and the keys that would move to it, and no handover would queue behind many records.
 fn has_caught_up(state: &State, region: &RegionName) -> bool {
-    let must_move = |record: RecordId| {
-        let RecordId::Key(name) = record else {
-            return false;
-        };
-        state.key(&name).is_some_and(|key| came_from(state, key, region)) && !is_moving(state, &name, region)
+    let is_awaited = |record: RecordId| match record {
+        RecordId::Key(name) => {
+            state.key(&name).is_some_and(|key| came_from(state, key, region))
+                && !is_moving(state, &name, region)
+        }
+        // Callers return with the keys, and may use access keys that were created during the outage.
+        RecordId::Identity(_) => true,
+        RecordId::EndedGrants(..) | RecordId::Grant(..) | RecordId::RemainingGrants(..) => false,
     };
 
     state.backlog(region).records <= KEYS_PER_CALL as u64
-        && !state.outbox_of(region, None).any(|row| must_move(row.record))
+        && !state.outbox_of(region, None).any(|row| is_awaited(row.record))
 }
 
 fn is_moving(state: &State, key: &KeyName, target: &RegionName) -> bool {
