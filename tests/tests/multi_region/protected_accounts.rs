@@ -412,10 +412,7 @@ async fn restored_owner_gets_back_what_its_backup_lacks() -> anyhow::Result<()> 
     let first = sites.replace_owners_node()?;
     restore_on(&sites.cluster, LOST, &first, ["--from", &backup]).await?;
     let advice = reported(&sites.cluster, "fenced", LOST).await?.to_string();
-    assert!(
-        advice.contains(&format!("-c {LOST} recover")),
-        "{advice}"
-    );
+    assert!(advice.contains(&format!("-c {LOST} recover")), "{advice}");
     sites.pair_with_owner().await?;
     sites
         .prints(

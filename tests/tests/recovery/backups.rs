@@ -210,10 +210,7 @@ async fn region_is_restored_from_an_online_backup() -> anyhow::Result<()> {
     cluster.kill_all(&cluster.nodes_of(LOST))?;
     let started = Instant::now();
     let wrong = kmsd(&cluster, &["restore", "--config", &config, "--from", &file]).unwrap_err();
-    assert!(
-        wrong.to_string().contains("is not empty"),
-        "{wrong}"
-    );
+    assert!(wrong.to_string().contains("is not empty"), "{wrong}");
     let first = restore(&mut cluster, LOST, ["--from", &file]).await?;
     // The AWS client signs with the real time, so it must call before the node's clock moves.
     let aws = client(&cluster, LOST, &credentials)?;
