@@ -75,7 +75,10 @@ impl AdminCall {
                     )
                 })
                 .collect(),
-            witness: state.is_witness(&self.config.region),
+            // An empty witness must not be taken for a site that needs a restore.
+            witness: state
+                .region()
+                .map_or(self.config.witness, |region| region.is_witness),
             protection_problem: crate::protection_problem(&self.config, state),
             previous_kms: previous_kms_accounts.iter().map(ToString::to_string).collect(),
             previous_kms_accounts,

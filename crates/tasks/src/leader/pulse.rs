@@ -29,10 +29,16 @@ pub(super) async fn propose_if_needed(leader: &Leader) {
         return;
     };
 
-    let (log_time, is_due) = {
+    let (log_time, is_due, has_deadline) = {
         let state = &leader.raft.view().state;
-        (state.log_time(), state.wants_pulse(median))
+        let has_deadline = state.due(median).next().is_some();
+        (state.log_time(), state.wants_pulse(median), has_deadline)
     };
+
+    // A successor may have cancelled a deletion that fell due while this site was down.
+    if has_deadline && !leader.replication.has_caught_up() {
+        return;
+    }
 
     // Log time takes a large step only once the new time has lasted.
     let is_held = leader.clock.remaining_hold(log_time, median).is_some();
