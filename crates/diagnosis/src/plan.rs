@@ -1,6 +1,6 @@
 //! Turns the observations into the steps that lead back to health.
 //!
-//! A plan depends on nothing but what the nodes report now. Whoever carries it out takes one step and plans again, so the
+//! A plan depends on nothing but what the nodes report now. Its executor takes one step and plans again, so the
 //! work can be interrupted at any moment. Only a region's first step is due. The others are what is expected to follow.
 
 mod failover;

@@ -536,7 +536,7 @@ pub enum Note {
         /// The name of the operator who approved that, if approvals are on.
         #[serde(rename = "approvedBy", default, skip_serializing_if = "Option::is_none")]
         approved_by: Option<String>,
-        /// What the operator agreed to give up.
+        /// The loss that the operator accepted.
         #[serde(rename = "acceptedLoss", default, skip_serializing_if = "Option::is_none")]
         accepted_loss: Option<String>,
     },

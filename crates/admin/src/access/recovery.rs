@@ -45,7 +45,7 @@ pub(super) fn of_pairing(request: &v1::PairRegionRequest, state: &State) -> Vec<
             && peer.is_witness == identity.witness()
     });
 
-    // A witness that was created again has pinned nobody, and has no secret to give away.
+    // A witness that was created again has pinned no region, and has no secret to disclose.
     if is_known || (own.is_witness && pinned.is_none()) {
         vec![identity.name.clone(), own.name.to_string()]
     } else {

@@ -10,16 +10,16 @@ pub struct Step {
     pub cluster: Option<String>,
     /// The region that the step recovers.
     pub region: String,
-    /// What is done.
+    /// The action.
     #[serde(flatten)]
     pub action: Action,
-    /// What a person must decide first.
+    /// The decision that a person must make first.
     pub decision: Option<Decision>,
     /// The step as a sentence.
     pub description: String,
 }
 
-/// What a step does.
+/// The action of a step.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize)]
 #[serde(tag = "Action", rename_all = "snake_case", rename_all_fields = "PascalCase")]
 pub enum Action {
@@ -77,7 +77,7 @@ pub enum Action {
     AdoptChanges,
     /// Chooses between the two values of each disputed setting.
     SettleDisputes,
-    /// Waits for something that the regions do by themselves.
+    /// Waits for something that the regions do automatically.
     Wait,
     /// Something that no command can do.
     ByHand,

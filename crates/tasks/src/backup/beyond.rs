@@ -12,7 +12,7 @@ use std::time::Duration;
 /// How long a read waits for a bucket that is only compared with the source, and may have been lost too.
 const COMPARISON_WAIT: Duration = Duration::from_secs(15);
 
-/// What the backup store and the audit archive have, or may have, beyond the state that is being restored.
+/// The changes that the backup store and the audit archive have, or may have, beyond the state that is being restored.
 #[derive(Default)]
 pub struct Beyond {
     /// The result of the comparison with the store.

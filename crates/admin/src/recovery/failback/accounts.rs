@@ -101,7 +101,7 @@ impl AdminCall {
             return Some(format!("{member} has not responded since this node started"));
         }
 
-        // Nobody can change an account from the resolution until its new home takes it, so that must be ready.
+        // An account cannot be changed from the resolution until its new home takes it, so that must be ready.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let is_ready = !state.is_lost(region) && self.replication.has_shipped_identities(region, newest);
         if !is_ready {

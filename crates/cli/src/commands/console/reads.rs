@@ -57,7 +57,7 @@ pub(super) enum Read {
     RolledBackChanges {},
     Disputes {},
     LostRevocations {},
-    /// What this site has applied without a decision when another returned.
+    /// The changes that this site applied without a decision when another returned.
     MergedChanges {},
     WrappingKeys {},
     Accounts {

@@ -337,7 +337,7 @@ async fn at_first_working_address(
     first_failure.map_or(Ok(()), Err)
 }
 
-/// Describes the gap if a source ends long before another region last heard from the site. The store's newest files may
+/// Describes the gap if a source ends long before another region last reached the site. The store's newest files may
 /// be missing then, which nothing else shows without an audit archive.
 fn gap_before_outage(survey: &Survey, step: &Step, ends_at_s: i64) -> Option<String> {
     let now_s = jiff::Timestamp::now().as_second();

@@ -35,7 +35,7 @@ pub(super) struct Recovery<'r> {
     pub(super) answers: Vec<(String, Decision)>,
     /// The regions whose loss was accepted at the terminal.
     pub(super) accepted_losses: Vec<String>,
-    /// What each restore recovers.
+    /// The source of each restore.
     pub(super) sources: Vec<Value>,
     pub(super) done: Vec<Step>,
     pub(super) notes: Vec<String>,

@@ -43,7 +43,7 @@ impl Unseal {
     }
 }
 
-/// What happened on each node.
+/// The outcome on each node.
 type Outcomes = Vec<(u64, Result<String, Failure>)>;
 
 /// Unseals every sealed node. `read_secret` is given a provider, and is called only if a node needs a secret. Also
