@@ -153,7 +153,7 @@ await scenario(async (tools) => {
     await operator.getByRole("img", { name: /No contact.*No contact/ }).waitFor();
     await see(card(operator, OWNER), `${STAND_IN} stands in`);
     await see(figure("Regions serving"), "1 / 2");
-    assert.doesNotMatch(await operator.getByRole("main").textContent(), /every request to/i);
+    assert.doesNotMatch(await operator.locator("body").textContent(), /every request to/i);
     assert.equal(await operator.locator(".button.primary").count(), 0);
     await check(operator, "stand-in-overview");
 

@@ -105,7 +105,7 @@ async fn disputed_policies_are_shown_as_differences_and_settled() -> anyhow::Res
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn verification_is_not_green_while_a_lost_revocation_fails_status() -> anyhow::Result<()> {
+async fn no_page_is_green_while_a_lost_revocation_fails_status() -> anyhow::Result<()> {
     let Some(browser) = find_browser("the failback after a restore")? else {
         return Ok(());
     };

@@ -9,6 +9,7 @@ import { refresh, replaceAddress } from "../shared/router.js";
 import { barePage, startShell } from "../shared/shell.js";
 import { badge, notice, page } from "../shared/ui.js";
 import { settings, signIn } from "./api.js";
+import { failingBanner } from "./parts/banner.js";
 import { live } from "./parts/live.js";
 import { verdictOf } from "./parts/regions.js";
 import { isOperator, mayOpen } from "./role.js";
@@ -151,6 +152,7 @@ try {
       links: group.links.filter(({ path }) => mayOpen(path)),
     })).filter(({ links }) => links.length > 0),
     tools: tools(),
+    banner: failingBanner(),
     routes: ROUTES.map((route) => (mayOpen(route.path) ? route : { ...route, load: async () => deniedPage })),
   });
 } catch (error) {

@@ -27,13 +27,10 @@ import {
 } from "./parts/regions.js";
 import { selectedCluster } from "./status.js";
 
-/** The problems whose effect on callers a stand-in removes. */
-const OUTAGES = ["region_unreachable", "no_quorum", "not_bootstrapped", "node_sealed"];
-
 /** @type {Page} */
 export function overviewPage({ signal }) {
   const view = live(signal, (status) => [
-    h("div", { class: "stack banners" }, outdatedNotice(status), banner(status)),
+    h("div", { class: "stack banners" }, outdatedNotice(status), failedOverNotice(status)),
     status.Regions.length > 0 && [
       headline(status),
       planCard(status),
@@ -61,29 +58,12 @@ export function overviewPage({ signal }) {
 }
 
 /**
- * The most urgent problem. Causes precede their consequences in the diagnosis.
+ * Points to the failback after a failover. The shell's banner reports the problems that are failing.
  * @param {Status} status
  */
-function banner({ Problems, Regions }) {
-  const problem = Problems.find(({ Severity, Code }) => Severity === "failing" || Code === "failed_over");
-  if (!problem) return undefined;
-
-  const standIn = Regions.find((region) => region.Region === problem.Region)?.StandIn;
-  if (standIn?.Serving && OUTAGES.includes(problem.Code)) {
-    return notice(
-      "warning",
-      `${problem.Region} is down, and ${standIn.Region} serves its callers`,
-      h(
-        "p",
-        {},
-        `Protected and replicated keys keep working without a failover. Other keys need ${problem.Region}, so bring it back.`,
-      ),
-      problemLink(problem),
-    );
-  }
-
-  const tone = problem.Severity === "failing" ? "danger" : "warning";
-  return notice(tone, problem.Summary, h("p", {}, problem.Effect), problemLink(problem));
+function failedOverNotice({ Problems }) {
+  const problem = Problems.find(({ Severity, Code }) => Code === "failed_over" && Severity !== "failing");
+  return problem && notice("warning", problem.Summary, h("p", {}, problem.Effect), problemLink(problem));
 }
 
 /** @param {Status} status */
