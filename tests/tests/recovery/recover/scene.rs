@@ -216,6 +216,16 @@ impl Scene {
         ))
         .await?;
 
+        // With approvals, one operator cannot create an access key.
+        if self.status().await?["Regions"][0]["Approvals"] != true {
+            self.retry(&format!(
+                "kmsctl -o json access-keys create 111122223333 holder-{n} --new-administrator --secret-out - |
+                    grep -o 'AKIA[A-Z0-9]*' | head -1 > revoked-{n}.id
+                kmsctl access-keys disable $(cat revoked-{n}.id)"
+            ))
+            .await?;
+        }
+
         // Like a production region's, the keys must be in a backup store before their loss is a fault.
         until("the backups to catch up", WITHIN, || async {
             let status = self.status().await?;
@@ -239,7 +249,8 @@ impl Scene {
         for n in 1..=self.used {
             self.run(&format!(
                 "test \"$(kmsctl decrypt < {n}.ciphertext)\" = 'message {n}'
-                kmsctl keys describe $(cat disabled-{n}.arn) | grep Disabled"
+                kmsctl keys describe $(cat disabled-{n}.arn) | grep Disabled
+                test ! -e revoked-{n}.id || kmsctl access-keys list | grep $(cat revoked-{n}.id) | grep Inactive"
             ))
             .await?;
         }
