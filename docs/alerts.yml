@@ -195,6 +195,19 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.region }} was failed over and has not returned."
           runbook: "Start the lost region, empty if its disks are gone, and run `kmsctl recover`: docs/runbooks/recover.md."
+      - alert: KmsAutomaticStep
+        expr: sum by (region, step) (increase(kms_automatic_steps_total[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.region }} has carried out an automatic {{ $labels.step }}."
+          runbook: "`kmsctl status` shows what is left to do: docs/runbooks/recover.md."
+      - alert: KmsFailoverPaused
+        expr: max by (region) (kms_failover_paused) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Automatic failover is suspended, or waits for a failback from {{ $labels.region }}."
+          runbook: "`kmsctl status` says for how long, or what blocks the failback: docs/concepts/failover.md."
       - alert: KmsSplitBrain
         expr: max by (region) (kms_split_brain_peers) > 0
         for: 30s

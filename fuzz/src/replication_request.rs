@@ -90,6 +90,7 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentResponse>, Status> {
         World::get().here.index,
     )));
     let service = receiver(ReceiverOptions {
+        status: None,
         witness: None,
         forwarded_requests: None,
         forwarded_kmip: None,

@@ -51,7 +51,7 @@ await scenario(async (tools) => {
   await step("the overview gives the answers of kmsctl status", async () => {
     const { Regions } = await kmsctl("status");
     const { Answers } = Regions.find((region) => region.Region === HOME);
-    assert.equal(Answers.length, 4);
+    assert.equal(Answers.length, 5);
     for (const { Text } of Answers) await see(cardOf(page, "What happens if"), Text.replaceAll("`", ""));
   });
 

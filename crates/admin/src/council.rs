@@ -182,17 +182,8 @@ impl AdminCall {
             Ok(members.map(|mut members| {
                 members.sort_by(|a, b| a.region.cmp(&b.region));
                 glass.sign(Motion {
-                    previous: state.newest_resolution().map_or([0; 32], |newest| newest.digest),
                     members,
-                    reason: reason.to_owned(),
-                    operator: self.operator().to_owned(),
-                    time: self.clock.now(),
-                    lost: Vec::new(),
-                    order: Vec::new(),
-                    consents: Vec::new(),
-                    second_operator: None,
-                    founders: Vec::new(),
-                    failback: None,
+                    ..self.blank_motion(state, reason)
                 })
             }))
         };
@@ -202,6 +193,23 @@ impl AdminCall {
         decided.await.map_err(council_error)?;
         self.replication.broadcast_newest_resolution().await;
         Ok(())
+    }
+
+    /// A motion of this call's operator that changes nothing. Every other motion starts from it.
+    pub(crate) fn blank_motion(&self, state: &State, reason: &str) -> Motion {
+        Motion {
+            previous: state.newest_resolution().map_or([0; 32], |newest| newest.digest),
+            members: state.council().to_vec(),
+            reason: reason.to_owned(),
+            operator: self.operator().to_owned(),
+            time: self.clock.now(),
+            lost: Vec::new(),
+            order: Vec::new(),
+            consents: Vec::new(),
+            second_operator: None,
+            founders: Vec::new(),
+            failback: None,
+        }
     }
 
     async fn council(&self) -> Result<v1::Council, OperationError> {

@@ -11,6 +11,7 @@ mod accounts;
 mod adoption;
 mod audit_archive;
 mod audit_trail;
+mod automation;
 mod backup_store;
 mod blocks;
 mod bootstrap;
@@ -45,6 +46,7 @@ mod seals;
 mod trigger_snapshot;
 
 pub use access::{Refusal, error_status, role_denial};
+pub use automation::{AutomaticSteps, Automation};
 pub use certificates::{get_certificates, install_certificates};
 pub use kmip::kmip_problems;
 pub use protection::protection_problem;
@@ -132,6 +134,8 @@ pub struct AdminParts {
     pub commit: &'static str,
     /// When the node started.
     pub started_at: std::time::Instant,
+    /// The automatic steps that the node is considering.
+    pub automatic_steps: AutomaticSteps,
 }
 
 /// Implements `concord.kms.admin.v1.Admin` on one node.
@@ -148,6 +152,14 @@ impl AdminService {
             service,
             parts: Arc::new(parts),
             others,
+        }
+    }
+
+    /// Returns the part of the service that acts without an operator.
+    pub fn automation(&self) -> Automation {
+        Automation {
+            service: Arc::clone(&self.service),
+            parts: Arc::clone(&self.parts),
         }
     }
 

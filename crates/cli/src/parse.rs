@@ -73,21 +73,9 @@ pub(crate) fn time(text: &str) -> Result<Timestamp, String> {
 
 /// Parses an RFC 3339 time, or an age relative to now: a number with the unit `m`, `h` or `d`.
 pub(crate) fn time_or_age(text: &str) -> Result<Timestamp, String> {
-    let ago = text
-        .split_at_checked(text.len().saturating_sub(1))
-        .and_then(|(number, unit)| {
-            let seconds = match unit {
-                "m" => 60,
-                "h" => 3_600,
-                "d" => 86_400,
-                _ => return None,
-            };
-            number
-                .parse::<i64>()
-                .ok()
-                .filter(|number| *number >= 0)?
-                .checked_mul(seconds)
-        });
+    let ago = long_duration(text)
+        .ok()
+        .and_then(|ago| i64::try_from(ago.as_secs()).ok());
     match ago {
         Some(ago) => Ok(Timestamp {
             seconds: jiff::Timestamp::now().as_second().saturating_sub(ago),
@@ -97,6 +85,17 @@ pub(crate) fn time_or_age(text: &str) -> Result<Timestamp, String> {
             "expected an age, such as 30m, 12h or 7d, or a time, such as 2027-01-31T00:00:00Z".to_owned()
         }),
     }
+}
+
+/// Parses a whole number of minutes, hours or days.
+pub(crate) fn long_duration(text: &str) -> Result<Duration, String> {
+    let units = [('m', 60), ('h', 3_600), ('d', 86_400)];
+    let seconds = units
+        .into_iter()
+        .find_map(|(unit, seconds)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds));
+    seconds
+        .map(Duration::from_secs)
+        .ok_or_else(|| "expected a number with m, h or d, such as 30m or 2h".to_owned())
 }
 
 /// Validates `https://host:port`. Other schemes are rejected, because they would connect without TLS.

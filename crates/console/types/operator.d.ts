@@ -42,7 +42,7 @@ export interface Problem {
 }
 
 export interface Answer {
-  Question: "now" | "lose_node" | "lose_region" | "lose_disks" | "restart";
+  Question: "now" | "lose_node" | "lose_region" | "failover" | "lose_disks" | "restart";
   Outcome: "safe" | "partial" | "unsafe" | "unknown";
   Text: string;
 }

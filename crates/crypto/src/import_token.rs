@@ -110,6 +110,7 @@ mod tests {
             dismissed_by: None,
             default_partners: [].into(),
             restored_copy: None,
+            failover_suspended_until: None,
             applies_removals: false,
             as_of: None,
             restored_at: None,

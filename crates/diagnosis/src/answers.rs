@@ -5,9 +5,11 @@
 
 mod callers;
 mod disks;
+mod failover;
 mod restart;
 
 pub(crate) use callers::{balancer_check_age_ms, http_endpoints, stand_in};
+pub(crate) use failover::describe as describe_automatic_step;
 
 use std::collections::BTreeSet;
 
@@ -33,12 +35,14 @@ pub struct Answer {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Question {
-    /// The region is down now. It then has no other answer.
+    /// The region is down now. Its only other answer is then that to [`Question::Failover`].
     Now,
     /// One more node stops.
     LoseNode,
     /// All nodes stop.
     LoseRegion,
+    /// The region stays down, so that its keys and accounts need another manager.
+    Failover,
     /// The data disks of all nodes are lost.
     LoseDisks,
     /// All nodes restart at once.
@@ -74,7 +78,7 @@ type Verdict = (Outcome, String);
 
 /// Returns the answers for a region, given its own problems.
 pub(crate) fn answer(topology: &Topology<'_>, region: &Region<'_>, problems: &[&Problem]) -> Vec<Answer> {
-    let verdicts = if is_down(topology, region, problems) {
+    let mut verdicts = if is_down(topology, region, problems) {
         vec![(Question::Now, callers::now(topology, region))]
     } else if region.health.is_none() {
         vec![(Question::LoseRegion, unknown("the region was not checked"))]
@@ -91,6 +95,7 @@ pub(crate) fn answer(topology: &Topology<'_>, region: &Region<'_>, problems: &[&
             (Question::Restart, restart::answer(region, problems)),
         ]
     };
+    verdicts.extend(failover::answer(topology, region).map(|verdict| (Question::Failover, verdict)));
 
     verdicts
         .into_iter()

@@ -69,6 +69,8 @@ catalog! {
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "operations/monitoring";
     /// The council has declared the region lost, and it has not returned.
     FailedOver = "failed_over", "kms_lost_regions", "KmsRegionFailedOver", "runbooks/recover";
+    /// Automatic failover is suspended, or waits for the failback after the last one.
+    FailoverPaused = "failover_paused", "kms_failover_paused", "KmsFailoverPaused", "concepts/failover";
     /// A stand-in partner may have revocations that the region lacks.
     RevocationsUnchecked = "revocations_unchecked",
         "kms_partners_unchecked", "KmsRevocationsUnchecked", "guides/one-endpoint";

@@ -31,6 +31,7 @@ pub use observation::{
     ContextObservation, HttpEndpoint, NodeError, NodeObservation, Observations, OwnCertificate,
     TopologyDifference,
 };
+pub use plan::automatic::{Candidate, Wait, automatic_steps, may_need_automatic_step};
 pub use plan::{Action, Decision, Step, has_no_data};
 pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,

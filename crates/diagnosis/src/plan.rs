@@ -3,6 +3,7 @@
 //! A plan depends on nothing but what the nodes report now. Its executor takes one step and plans again, so the
 //! work can be interrupted at any moment. Only a region's first step is due. The others are what is expected to follow.
 
+pub(crate) mod automatic;
 mod failover;
 mod nodes;
 mod rejoining;
@@ -154,7 +155,8 @@ impl RegionPlan<'_, '_> {
             if is_site && (rejoins || link.peer.awaits_failback()) {
                 let from = &link.from.name;
                 let description = format!("Move back the keys and accounts that {from} manages for {name}.");
-                self.add(Action::FailBack { from: from.clone() }, None, description);
+                let decision = (link.peer.imported_keys > 0).then_some(Decision::ImportedMaterial);
+                self.add(Action::FailBack { from: from.clone() }, decision, description);
             }
         }
     }

@@ -2,6 +2,7 @@
 //! region that is down has one problem, not one for each peer that cannot replicate to it.
 
 mod approvals;
+mod automation;
 mod availability;
 mod backup_checks;
 mod backups;
@@ -61,6 +62,7 @@ pub(crate) fn find_problems(topology: &Topology<'_>) -> Vec<Problem> {
         problems.extend(migration::check(topology, region));
         problems.extend(identities::check(region));
         problems.extend(recovery::check(topology, region));
+        problems.extend(automation::check(topology, region));
         problems.extend(stand_in::check(topology, region));
         problems.extend(balancers::check(region));
         problems.extend(replication::check(topology, region));

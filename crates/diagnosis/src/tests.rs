@@ -1,6 +1,7 @@
 //! Scenarios on three regions of three nodes. `tests/tests/operating/status` produces each problem for real.
 
 mod answers;
+mod automatic;
 mod availability;
 mod backups;
 mod failover;

@@ -454,6 +454,11 @@ impl<'a> Region<'a> {
         nodes.filter_map(|node| Some((node.node_id, node.health.as_ref()?)))
     }
 
+    pub(crate) fn stands_in_for(&self, region: &Region<'_>) -> bool {
+        self.node_health()
+            .any(|(_, health)| health.stand_in_partners.contains_key(&region.name))
+    }
+
     pub(crate) fn peers(&self) -> impl Iterator<Item = &PeerHealth> {
         self.health.iter().flat_map(|health| &health.peers)
     }

@@ -233,3 +233,6 @@ pub const ACCOUNT_FAILBACK_LEVEL: u32 = 15;
 
 /// A site lists the revocations and the new access keys that it has merged from a returning region.
 pub(crate) const MERGED_CHANGES_LEVEL: u32 = 15;
+
+/// An operator can suspend automatic failover. A region takes part in automatic steps only once it can store that.
+pub const AUTOMATIC_FAILOVER_LEVEL: u32 = 15;

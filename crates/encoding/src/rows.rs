@@ -47,7 +47,7 @@ messages! {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, as_of, restored_at, backup_required, covered_index,
         covered_at, backup_store, settled_histories, is_witness, dismissed_by, default_partners, restored_copy,
-        applies_removals,
+        applies_removals, failover_suspended_until,
     } renamed { rollback_reporters => doubted_by };
     AdoptedStore => AdoptedStore { id, location };
     SettledHistory => SettledHistory { incarnation, last_index, is_ancestor };

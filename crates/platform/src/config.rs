@@ -9,6 +9,7 @@ mod backup;
 mod client_listener;
 mod console;
 mod digests;
+mod failover;
 mod files;
 mod hsm_clusters;
 mod limits;
@@ -25,6 +26,7 @@ pub use admin_listener::AdminListener;
 pub use backup::Backup;
 pub use client_listener::ClientListener;
 pub use console::{Console, Origin, SingleSignOn};
+pub use failover::Failover;
 pub use files::Findings;
 pub use hsm_clusters::read_trust_anchor;
 pub use limits::{Consensus, Limits};
@@ -115,6 +117,8 @@ pub struct Config {
     pub console: Option<Console>,
     /// The regions whose AWS clients this node also serves.
     pub stand_in: Option<StandIn>,
+    /// Automatic failover and failback. They are disabled if absent.
+    pub failover: Option<Failover>,
     /// Whether a bootstrap creates a witness region.
     #[serde(default)]
     pub witness: bool,

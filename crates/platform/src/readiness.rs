@@ -36,6 +36,8 @@ pub struct Readiness {
     outdated: Arc<AtomicBool>,
     /// The time of the last request for each region in `stand_in.regions`.
     stood_in_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
+    /// When a balancer was last known to use each partner's nodes.
+    partners_reached_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
     outdated_check_at: Arc<Mutex<Option<Instant>>>,
     checked_at: Arc<Mutex<Option<Instant>>>,
     had_balancer: Arc<AtomicBool>,
@@ -50,6 +52,7 @@ impl Default for Readiness {
             closing: Arc::default(),
             outdated: Arc::default(),
             stood_in_at: Arc::default(),
+            partners_reached_at: Arc::default(),
             outdated_check_at: Arc::default(),
             checked_at: Arc::default(),
             had_balancer: Arc::default(),
@@ -131,7 +134,24 @@ impl Readiness {
             .collect()
     }
 
-    /// Returns the time since the last such check.
+    /// Records that a balancer may be sending calls to a partner, and would stop that after a failover.
+    pub fn record_partner_reached(&self, partner: &RegionName) {
+        self.partners_reached_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(partner.clone(), Instant::now());
+    }
+
+    /// Returns the time since that was last recorded.
+    pub fn partner_reached_age(&self, partner: &RegionName) -> Option<Duration> {
+        let times = self
+            .partners_reached_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        times.get(partner).map(Instant::elapsed)
+    }
+
+    /// Returns the time since the last check of whether the node serves keys.
     pub fn balancer_check_age(&self) -> Option<Duration> {
         let last = self.checked_at.lock().unwrap_or_else(PoisonError::into_inner);
         last.map(|at| at.elapsed())

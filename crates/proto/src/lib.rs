@@ -5,6 +5,7 @@ include!(concat!(env!("OUT_DIR"), "/declared.rs"));
 
 pub mod admin_access;
 mod audit_serde;
+pub mod automatic_failover;
 pub mod balancer;
 pub mod floor;
 pub mod outage;

@@ -20,6 +20,8 @@ pub(crate) enum Topic {
     Council,
     /// The council's surveys and inventories, which list keys.
     Survey,
+    /// A node's status, from which a site plans automatic steps.
+    Status,
     BlockCopies,
     /// A parcel for this region.
     ParcelDelivery,
@@ -105,6 +107,7 @@ impl Topic {
             Self::HpkeKey          => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    YES,    YES,    YES],
             Self::Council          => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    YES,    YES,    YES],
             Self::Survey           => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    NO,     YES,    YES],
+            Self::Status           => [NO,     NO,     NO,     NO,     YES,    YES,    YES,    NO,     YES,    YES],
 
             // The sender counts a parcel as safe once it is accepted, so neither side may have outdated state.
             Self::ParcelDelivery   => [NO,     NO,     NO,     NO,     NO,     NO,     YES,    YES,    NO,     NO],

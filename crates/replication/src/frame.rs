@@ -69,6 +69,7 @@ routed!(
     SearchKmipRequest,
     ListAliasesRequest,
     ListKeyRecordsRequest,
+    ReportStatusRequest,
     FetchRevocationListsRequest,
     FindKnownKeysRequest,
     CheckMaterialRequest

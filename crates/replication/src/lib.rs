@@ -31,6 +31,7 @@ mod peer_metrics;
 mod receiver;
 mod recovery;
 mod reseal;
+mod statuses;
 mod witness;
 
 #[cfg(test)]
@@ -51,4 +52,5 @@ pub use receiver::{Receiver, ReceiverOptions, receiver};
 pub use recovery::inventory::SiteInventory;
 pub use recovery::preview::{FailoverPreview, OrphanCounts};
 pub use reseal::{incarnation_of_peer, incarnation_of_region};
+pub use statuses::StatusSource;
 pub use witness::Witness;

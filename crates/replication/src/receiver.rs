@@ -22,6 +22,7 @@ use kms_proto::internal::replication::v1::replication_internal_server::{
     ReplicationInternal, ReplicationInternalServer,
 };
 use pb::council_request::Question;
+use prost::Message;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -33,6 +34,7 @@ use crate::key_ring::KeyRing;
 use crate::kmip_messages::decode_region;
 use crate::limits::{FORWARDED_PLAINTEXTS_MAX, FORWARDED_RESPONSE_BYTES_MAX, Limits, REQUEST_BYTES_MAX};
 use crate::local_region::LocalRegion;
+use crate::statuses::StatusSource;
 use crate::witness::Witness;
 use accept::Call;
 pub(crate) use accept::apply_shipments;
@@ -55,6 +57,8 @@ pub struct ReceiverOptions {
     pub forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
+    /// Supplies this node's status. If `None`, requests for it are rejected.
+    pub status: Option<Arc<dyn StatusSource>>,
     /// This node's driver. It is used to reject calls from regions that were rolled back or are too old.
     pub driver: Option<Handle>,
 }
@@ -68,6 +72,7 @@ pub struct Receiver {
     forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
     forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     witness: Option<Arc<dyn Witness>>,
+    status: Option<Arc<dyn StatusSource>>,
     driver: Option<Handle>,
     permits: Semaphore,
     /// A separate limit for forwarded AWS requests, which can be slow and must not crowd out replication.
@@ -94,6 +99,7 @@ impl Receiver {
             forwarded_requests,
             forwarded_kmip,
             witness,
+            status,
             driver,
         } = options;
         let permits = Semaphore::new(limits.requests_at_once_max);
@@ -106,6 +112,7 @@ impl Receiver {
             forwarded_requests,
             forwarded_kmip,
             witness,
+            status,
             driver,
             permits,
             forwarded_permits,
@@ -337,6 +344,20 @@ impl ReplicationInternal for Receiver {
             &admitted.caller.state,
             request.get_ref(),
         )))
+    }
+
+    async fn report_status(
+        &self,
+        request: Request<pb::ReportStatusRequest>,
+    ) -> Result<Response<pb::ReportStatusResponse>, Status> {
+        let _admitted = self.admit(&request, Topic::Status).await?;
+        let Some(source) = &self.status else {
+            return Err(Status::unimplemented("this node reports no status"));
+        };
+        let status = source.status().await.map_err(Status::unavailable)?;
+        Ok(Response::new(pb::ReportStatusResponse {
+            status: status.encode_to_vec(),
+        }))
     }
 
     async fn check_material(

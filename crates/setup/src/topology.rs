@@ -2,6 +2,7 @@
 
 mod defaults;
 mod endpoints;
+mod failover;
 mod kubernetes;
 mod settings;
 mod storage;
@@ -83,6 +84,8 @@ provider = "file"               # Setup writes a plain root.key for each node. F
 # retired = []                  # Optional: those of the regions that have no site any more, but keep their callers
 # guest_sessions = false        # Optional: true makes them accept each other's sessions
 # forward_plaintexts = false    # Optional: true forwards the calls that a stand-in cannot serve
+# [failover]                    # Optional, and recommended with three regions or more: fail over and back automatically
+# automatic_after_s = 300       # How long a site must be silent first: at least 30
 
 # [settings]                    # Optional: your own settings for every kmsd.toml
 # log.format = "json"
@@ -180,6 +183,8 @@ pub struct Topology {
     pub(crate) balancer: Option<Balancer>,
     /// The regions that stand in for each other, if any.
     stand_in: Option<endpoints::StandIn>,
+    /// Automatic failover, if any.
+    failover: Option<failover::Failover>,
     /// The operator's own settings for every `kmsd.toml`. Even if empty, they let setup update the unedited files
     /// of an earlier release.
     pub(crate) settings: Option<toml::Table>,

@@ -37,7 +37,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["kms-domain", "kms-crypto", "kms-kmip", "kms-raft", "kms-proto"],
     ),
     ("kms-kubernetes-plugin", &["kms-client", "kms-crypto"]),
-    ("kms-setup", &["kms-object-store", "kms-seal", "kms-text"]),
+    (
+        "kms-setup",
+        &["kms-object-store", "kms-proto", "kms-seal", "kms-text"],
+    ),
     (
         "kms-cli",
         &[
@@ -77,7 +80,7 @@ const SERVER_LAYERS: &[(&str, &[&str])] = &[
     ("kms-grpc-api", &["kms-operations", "kms-iam", "kms-transport"]),
     ("kms-xks-proxy", &["kms-service", "kms-transport"]),
     ("kms-kmip-api", &["kms-service"]),
-    ("kms-admin", &["kms-tasks", "kms-transport"]),
+    ("kms-admin", &["kms-diagnosis", "kms-tasks", "kms-transport"]),
     (
         "kms-server",
         &[

@@ -134,6 +134,7 @@ rules! {
     SettleLoss: Operator;
     SettleUndoneChanges: Operator;
     StoreBackup: Operator;
+    SuspendFailover: Operator;
     TestDecryption: Operator;
     TransferLeader: Operator;
     TriggerSnapshot: Operator;

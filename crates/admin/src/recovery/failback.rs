@@ -9,6 +9,7 @@ use crate::identities::parse_field;
 use futures_util::{StreamExt, stream};
 use kms_domain::model::command::UpdatePrimaryRegion;
 use kms_domain::model::key::{Key, KeyName};
+use kms_domain::model::key_state::KeyState;
 use kms_domain::model::multi_region::RecordId;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, KmsError, State};
@@ -94,7 +95,9 @@ impl AdminCall {
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
-        let (begun, refused) = self.begin_moves(new, &region).await;
+        let (begun, refused) = self
+            .begin_moves(new, &region, request.keeps_imported_material)
+            .await;
         let mut awaited = earlier.clone();
         awaited.extend(begun);
 
@@ -149,8 +152,12 @@ impl AdminCall {
         &self,
         keys: Vec<KeyName>,
         region: &RegionName,
+        keeps_imports: bool,
     ) -> (Vec<KeyName>, Vec<v1::KeyRefusal>) {
-        let moves = keys.clone().into_iter().map(|key| self.begin_move(key, region));
+        let moves = keys
+            .clone()
+            .into_iter()
+            .map(|key| self.begin_move(key, region, keeps_imports));
         let results: Vec<Result<(), OperationError>> =
             stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
 
@@ -171,7 +178,7 @@ impl AdminCall {
     /// Moves one key's primary role to `target`, or waits for such a move that has already begun.
     pub(crate) async fn move_primary(&self, key: KeyName, target: &RegionName) -> Result<(), OperationError> {
         if !is_moving(&self.raft.view().state, &key, target) {
-            self.begin_move(key, target).await?;
+            self.begin_move(key, target, false).await?;
         }
         let view = self.await_moves(&[key], target).await;
         if is_moving(&view.state, &key, target) {
@@ -195,10 +202,20 @@ impl AdminCall {
     }
 
     /// Starts moving one key's primary role to `target`.
-    async fn begin_move(&self, name: KeyName, target: &RegionName) -> Result<(), OperationError> {
+    async fn begin_move(
+        &self,
+        name: KeyName,
+        target: &RegionName,
+        keeps_imports: bool,
+    ) -> Result<(), OperationError> {
         let begun = self.step(|allowed| {
             let state = allowed.state();
             let (key, arn) = state.existing_key(&name)?;
+            if keeps_imports && state.failback_erases_material(key) {
+                let text = "moving it would erase the material that was imported here";
+                return Err(KmsError::IdentityConflict(text.to_owned()).into());
+            }
+
             let (from, to) = state.next_epoch(key, &arn, target)?;
             let command = UpdatePrimaryRegion {
                 key: name,
@@ -222,9 +239,27 @@ pub(crate) fn came_from(state: &State, key: &Arc<Key>, region: &RegionName) -> b
         && (state.is_active_primary(key) || is_moving(state, &key.name, region))
 }
 
-/// Whether a failback to `region` would move any key. A multi-Region key without a replica there would not.
+/// Whether a failback to `region` would try to move any key.
 pub(crate) fn has_keys_of(state: &State, region: &RegionName) -> bool {
-    state.keys_inherited_from(region, None).any(|key| {
+    keys_of(state, region).next().is_some()
+}
+
+/// Whether one of those keys can be expected to move. A multi-Region key that is disabled on either side stays until its
+/// owner acts, which may be never.
+pub(crate) fn has_movable_keys_of(state: &State, region: &RegionName) -> bool {
+    keys_of(state, region).any(|key| {
+        let target = key
+            .multi_region
+            .as_ref()
+            .and_then(|copy| copy.replicas.get(region));
+        let is_usable = matches!(key.state(), KeyState::Enabled | KeyState::Updating);
+        key.owner() == Some(region) || (is_usable && target.is_some_and(|replica| replica.declined.is_none()))
+    })
+}
+
+/// The keys that a failback tries to move. A multi-Region key without a replica in `region` is not among them.
+fn keys_of<'a>(state: &'a State, region: &'a RegionName) -> impl Iterator<Item = &'a Arc<Key>> {
+    state.keys_inherited_from(region, None).filter(move |key| {
         let mut copies = key.multi_region.iter();
         let has_target = key.owner() == Some(region) || copies.any(|copy| copy.replicas.contains_key(region));
         has_target && came_from(state, key, region)

@@ -238,17 +238,10 @@ impl AdminCall {
         }
 
         Ok(Some(Motion {
-            previous: newest.map_or([0; 32], |newest| newest.digest),
             members: members_after(state, request)?,
-            reason: request.reason.clone(),
-            operator: self.operator().to_owned(),
-            time: self.clock.now(),
             lost: plan.lost.clone(),
             order: plan.order.clone(),
-            consents: Vec::new(),
-            second_operator: None,
-            founders: Vec::new(),
-            failback: None,
+            ..self.blank_motion(state, &request.reason)
         }))
     }
 

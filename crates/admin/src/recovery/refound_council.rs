@@ -211,17 +211,11 @@ impl AdminCall {
 
     fn motion_to_refound(&self, state: &State, plan: &RefoundPlan, reason: &str) -> Motion {
         Motion {
-            previous: state.newest_resolution().map_or([0; 32], |newest| newest.digest),
             members: plan.members.clone(),
-            reason: reason.to_owned(),
-            operator: self.operator().to_owned(),
-            time: self.clock.now(),
             lost: plan.members.iter().map(|member| member.region.clone()).collect(),
             order: plan.order.clone(),
-            consents: Vec::new(),
-            second_operator: None,
             founders: plan.founders.clone(),
-            failback: None,
+            ..self.blank_motion(state, reason)
         }
     }
 }

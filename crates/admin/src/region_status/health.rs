@@ -1,9 +1,10 @@
 //! Builds `NodeHealth`, the input of `kmsctl status`.
 
 use super::key_warnings;
+use crate::automation::automatic_failovers;
 use crate::call::AdminCall;
 use crate::certificates::{expiries, personal_expiries};
-use crate::recovery::failback::has_keys_of;
+use crate::recovery::failback::{has_keys_of, has_movable_keys_of};
 use kms_domain::State;
 use kms_domain::limits::LOG_TIME_LAG_MS_MAX;
 use kms_domain::model::identity::AccountStatus;
@@ -115,6 +116,7 @@ impl AdminCall {
             balancer_outdated: self.readiness.has_outdated_balancer(),
             balancer_check_age_ms: self.readiness.balancer_check_age().map(milliseconds),
             balancers: self.readiness.balancers(),
+            automatic_failover: self.automatic_failover(state),
             balancer_silent: self.readiness.has_silent_balancer(),
             http_port: self
                 .config
@@ -187,9 +189,12 @@ impl AdminCall {
         }
     }
 
-    fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
+    pub(crate) fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
         let heartbeat = self.replication.heartbeat(&peer.name);
         let heartbeat = heartbeat.as_ref();
+        let has_accounts = self.has_accounts_of(state, &peer.name);
+        let automatic = automatic_failovers(state, &peer.name);
+
         v1::PeerHealth {
             region: peer.name.to_string(),
             incarnation: peer.incarnation.to_string(),
@@ -209,7 +214,14 @@ impl AdminCall {
             primary_keys: None,
             home_accounts: None,
             // Otherwise the keys decide, which `with_counts` examines.
-            awaits_failback: self.has_accounts_of(state, &peer.name).then_some(true),
+            awaits_failback: has_accounts.then_some(true),
+            imported_keys: 0,
+            automatic_failovers: automatic.map_or(0, |(count, _)| count),
+            automatic_failover_age_s: automatic.map(|(_, newest)| self.clock.now().since_ms(newest) / 1_000),
+            awaits_automatic_failback: automatic.is_some()
+                && !state.is_lost(&peer.name)
+                && (has_accounts || has_movable_keys_of(state, &peer.name)),
+            balancer_reached_ms: self.readiness.partner_reached_age(&peer.name).map(milliseconds),
         }
     }
 }
@@ -263,6 +275,7 @@ fn with_counts(mut health: v1::NodeHealth, state: &State, now: Timestamp) -> v1:
             .max(Some(oldest.map_or(0, |since| log_now.since_ms(since))));
 
         report.awaits_failback = Some(report.awaits_failback() || has_keys_of(state, &peer.name));
+        report.imported_keys = state.imports_inherited_from(&peer.name) as u64;
 
         if report.problem.is_some() && !report.lost {
             let accounts = state

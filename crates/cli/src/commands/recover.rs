@@ -65,6 +65,9 @@ pub(crate) struct Recover {
     /// Settle all disputed settings in favour of these values; `kmsctl disaster review` shows both
     #[arg(long, value_name = "VALUES", help_heading = "Decisions")]
     keep_disputed: Option<Values>,
+    /// Fail back, although the successor then erases its copy of the key material that was imported there
+    #[arg(long, help_heading = "Decisions")]
+    move_imported_material: bool,
     /// Act without a majority of the regions. Without a value, prints a code with which a second operator must
     /// repeat the command within 15 minutes
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]

@@ -11,4 +11,5 @@ pub(crate) mod readiness;
 pub(crate) mod refound;
 pub(crate) mod restored_access;
 mod review;
+mod suspension;
 pub(crate) mod unfence;

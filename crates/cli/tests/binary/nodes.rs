@@ -213,6 +213,7 @@ impl Admin for Service {
         list_adopted_keys: admin::ListAdoptedKeysRequest => admin::ListAdoptedKeysResponse,
         pause_reading_through: admin::PauseReadingThroughRequest => admin::PauseReadingThroughResponse,
         protect_account: admin::ProtectAccountRequest => admin::ProtectAccountResponse,
+        suspend_failover: admin::SuspendFailoverRequest => admin::SuspendFailoverResponse,
         require_backup: admin::RequireBackupRequest => admin::ContinuousBackup,
         get_key_hierarchy: admin::GetKeyHierarchyRequest => admin::KeyHierarchy,
         rotate_wrapping_key: admin::RotateWrappingKeyRequest => admin::KeyHierarchy,

@@ -104,7 +104,7 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
     let partners = ready_partners(topology, region);
     if partners.is_empty() {
         let is_unchecked = |other: &Region<'_>| {
-            stands_in_for(region, other) && other.nodes.is_empty() && topology.is_up(other)
+            region.stands_in_for(other) && other.nodes.is_empty() && topology.is_up(other)
         };
         if topology.others(region).into_iter().any(is_unchecked) {
             return unknown("its stand-in was not checked");
@@ -246,12 +246,6 @@ fn doubts<'r>(region: &'r Region<'_>, partners: &[&Region<'_>]) -> Option<BTreeS
     Some(doubts)
 }
 
-fn stands_in_for(partner: &Region<'_>, region: &Region<'_>) -> bool {
-    partner
-        .node_health()
-        .any(|(_, health)| health.stand_in_partners.contains_key(&region.name))
-}
-
 /// The regions that stand in for `region`, and would pass a balancer's check.
 fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Vec<&'t Region<'a>> {
     let mut partners = topology.others(region);
@@ -259,10 +253,7 @@ fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Ve
         let is_superseded = other
             .node_health()
             .any(|(_, health)| health.superseded_by.is_some());
-        stands_in_for(other, region)
-            && other.is_serving()
-            && !is_superseded
-            && !topology.is_failed_over(other)
+        other.stands_in_for(region) && other.is_serving() && !is_superseded && !topology.is_failed_over(other)
     });
     partners
 }

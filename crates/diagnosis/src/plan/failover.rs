@@ -1,6 +1,6 @@
 //! Decides whether a region that is down can fail over now, and to which site.
 
-use crate::topology::{LinkState, Region, Topology};
+use crate::topology::{Link, LinkState, Region, Topology};
 
 /// A failover that can be proposed now.
 pub(crate) struct Failover<'t, 'a> {
@@ -20,27 +20,33 @@ pub(crate) enum Obstacle<'t, 'a> {
     MayBeRestarting(&'t Region<'a>),
 }
 
-pub(crate) fn failover<'t, 'a>(
+/// Returns the view of `region` from the site that is best placed to take over.
+pub(super) fn from_successor<'t, 'a>(
     topology: &'t Topology<'a>,
     region: &Region<'_>,
-) -> Result<Failover<'t, 'a>, Obstacle<'t, 'a>> {
-    let links = topology.links_to(region);
-    let candidates = links.iter().filter(|link| {
+) -> Option<Link<'t, 'a>> {
+    let candidates = topology.links_to(region).into_iter().filter(|link| {
         link.from.is_serving() && !topology.is_failed_over(link.from) && !topology.is_witness(link.from)
     });
 
     // Among equals, `max_by_key` returns the last one.
-    let best = candidates.rev().max_by_key(|link| {
+    candidates.rev().max_by_key(|link| {
         let has_space = link.from.node_health().all(|(_, health)| !health.disk_full);
-        let is_preferred = topology.is_preferred(link.from);
         (
             link.peer.council_member,
             has_space,
-            is_preferred,
+            topology.is_preferred(link.from),
+            link.from.stands_in_for(region),
             link.peer.primary_keys,
         )
-    });
-    let best = best.ok_or(Obstacle::NoSuccessor)?;
+    })
+}
+
+pub(crate) fn failover<'t, 'a>(
+    topology: &'t Topology<'a>,
+    region: &Region<'_>,
+) -> Result<Failover<'t, 'a>, Obstacle<'t, 'a>> {
+    let best = from_successor(topology, region).ok_or(Obstacle::NoSuccessor)?;
     let successor = best.from;
     if !best.peer.council_member {
         return Err(Obstacle::NotInCouncil(successor));

@@ -105,6 +105,8 @@ pub enum Decision {
     Revocations,
     /// Which values of the disputed settings to keep.
     Disputes,
+    /// Whether to fail back, although that erases the material that was imported at the successor.
+    ImportedMaterial,
 }
 
 impl Decision {
@@ -115,6 +117,7 @@ impl Decision {
             Self::BreakGlass => "--break-glass",
             Self::Revocations => "--apply-revocations",
             Self::Disputes => "--keep-disputed",
+            Self::ImportedMaterial => "--move-imported-material",
         }
     }
 }

@@ -4,7 +4,8 @@ use kms_text::{count, plural};
 
 use super::recovery::is_in_split_brain;
 use super::seals::is_sealed;
-use crate::answers::stand_in;
+use crate::answers::{describe_automatic_step, stand_in};
+use crate::plan::automatic::reported_step;
 use crate::plan::{Obstacle, failover};
 use crate::text::{duration, list};
 use crate::topology::{Link, LinkState, Region, Topology};
@@ -124,6 +125,11 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let links = topology.links_to(region);
     let witness = links.iter().find(|link| link.from.has_quorum() && link.peer.lost);
     let command = witness.and_then(|link| topology.command(link.from, &["disaster", "status"]));
+    let next = if links.iter().any(|link| link.peer.automatic_failovers > 0) {
+        "With its disks, it fails back automatically too. Otherwise run `kmsctl recover`."
+    } else {
+        "Then run `kmsctl recover`."
+    };
     let is_cut_off = region.is_serving() && links.iter().all(|link| link.state == LinkState::Silent);
     let effect = if is_cut_off {
         "It still serves requests, but no peer reaches it, so revocations do not apply there. Repair \
@@ -145,7 +151,7 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     )
     .failing_if(is_cut_off)
     .effect(effect)
-    .advice(format!("{advice} Then run `kmsctl recover`."))
+    .advice(format!("{advice} {next}"))
     .run("see the state of the failover", [command])
 }
 
@@ -289,6 +295,15 @@ fn suggest_failover(topology: &Topology<'_>, region: &Region<'_>, problem: Probl
         Ok(failover) => failover,
         Err(obstacle) => return explain_obstacle(topology, region, &obstacle, problem),
     };
+
+    if let Some((site, step)) = reported_step(topology, region).filter(|(_, step)| step.due_in_s.is_some()) {
+        return problem
+            .advice(format!(
+                "Unless the region returns, {}. For planned work, `kmsctl disaster suspend` prevents that.",
+                describe_automatic_step(site, step)
+            ))
+            .recover("fail over now", topology, failover.successor);
+    }
 
     let advice = match stand_in(topology, region) {
         _ if !failover.has_majority => format!(

@@ -27,7 +27,7 @@ use super::proxy_stores;
 use super::recovery::{
     abandon_replicas, exclude_replicas, join_council, lift_fence, list_lost_revocations, record_predecessor,
     record_return, record_rollback, remake_replicas, restore_blocks, settle_disputes, settle_loss,
-    settle_lost_revocation, settle_rolled_back, take_homes,
+    settle_lost_revocation, settle_rolled_back, suspend_failover, take_homes,
 };
 use super::regions::{
     add_hpke_key, bootstrap, mark_all_dirty, pair_region, pulse, put_endpoints, raise_feature_level,

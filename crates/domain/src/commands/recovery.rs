@@ -15,4 +15,5 @@ pub(super) mod settle_disputes;
 pub(super) mod settle_loss;
 pub(super) mod settle_lost_revocation;
 pub(crate) mod settle_rolled_back;
+pub(super) mod suspend_failover;
 pub(super) mod take_homes;

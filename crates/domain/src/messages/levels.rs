@@ -3,8 +3,8 @@
 
 use super::AnyShipment;
 use crate::feature_level::{
-    ACCOUNT_FAILBACK_LEVEL, CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL, DEFAULT_PROTECTION_LEVEL,
-    IDENTIFIED_STATUS_LEVEL, MERGED_CHANGES_LEVEL, PARCELS_LEVEL,
+    ACCOUNT_FAILBACK_LEVEL, AUTOMATIC_FAILOVER_LEVEL, CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL,
+    DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL, MERGED_CHANGES_LEVEL, PARCELS_LEVEL,
 };
 use crate::model::council::Motion;
 use crate::model::key::Key;
@@ -93,6 +93,7 @@ impl Command {
 
 fn level_of_row(row: &Row) -> Option<u32> {
     match row {
+        Row::Region(row) if row.failover_suspended_until.is_some() => Some(AUTOMATIC_FAILOVER_LEVEL),
         Row::Region(row) if row.restored_copy.is_some() || row.applies_removals => {
             Some(DECIDED_REVOCATIONS_LEVEL)
         }

@@ -480,6 +480,13 @@ pub struct RecordRestoredCopy {
     pub incarnation: Incarnation,
 }
 
+/// Suspends automatic failover and failback.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SuspendFailover {
+    /// The end of the suspension. `None` ends it now.
+    pub until: Option<Timestamp>,
+}
+
 /// Re-creates the replicas of these keys in a region where they were permanently lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemakeReplicas {

@@ -168,6 +168,8 @@ macro_rules! every_command {
             14 Assists RecordDismissal(RecordDismissal) { resolution } by record_rollback::dismissal();
             /// Fences this region, because a restored incarnation took over its backup store while it was down.
             15 Assists RecordRestoredCopy(RecordRestoredCopy) { incarnation } by record_rollback::restored_copy();
+            /// Suspends automatic failover and failback. Full disks must not prevent that.
+            15 Assists SuspendFailover(SuspendFailover) { until } by suspend_failover::handle();
             /// Fences a new site, because the council has had an earlier site of its name.
             14 Assists RecordPredecessor(RecordPredecessor) { incarnation } by record_predecessor::handle();
             /// Creates, updates or deletes an IAM resource.

@@ -156,6 +156,8 @@ pub struct Region {
     pub settled_histories: Vec<SettledHistory>,
     /// Whether the region only votes, and holds no keys or identities. This never changes.
     pub is_witness: bool,
+    /// Until when an operator has suspended automatic failover and failback.
+    pub failover_suspended_until: Option<Timestamp>,
 }
 
 /// A key that wraps stored secrets such as key material, and is itself wrapped by the root key.

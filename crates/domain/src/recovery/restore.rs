@@ -138,6 +138,7 @@ fn restored_region(region: &Region, fresh: &NewIncarnation) -> Region {
         rollback_reporters: Default::default(),
         dismissed_by: None,
         restored_copy: None,
+        failover_suspended_until: None,
         applies_removals: false,
         as_of: Some(as_of),
         restored_at: (feature_level >= RESTORE_TIME_LEVEL).then(|| fresh.time.max(region.log_time)),

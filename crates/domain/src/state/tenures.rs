@@ -17,6 +17,7 @@ struct Tenure {
     is_unconfirmed: bool,
     owner: Option<RegionName>,
     lost_home: Option<RegionName>,
+    is_protected_import: bool,
 }
 
 impl Tenure {
@@ -28,11 +29,17 @@ impl Tenure {
             is_unconfirmed: copy.unconfirmed,
             owner: key.owner().cloned(),
             lost_home: copy.lost_home.clone(),
+            is_protected_import: key.is_protected_import(),
         })
     }
 
     fn epochs(&self) -> impl Iterator<Item = &Epoch> {
         std::iter::once(&self.epoch).chain(&self.offered)
+    }
+
+    fn is_inherited_from(&self, state: &State, region: &RegionName) -> bool {
+        let is_here = state.region().is_some_and(|own| own.name == self.epoch.region);
+        is_here && self.lost_home.as_ref() == Some(region)
     }
 
     /// Agrees with [`State::is_orphan`].
@@ -86,10 +93,26 @@ impl State {
         region: &'a RegionName,
         after: Option<KeyName>,
     ) -> impl Iterator<Item = &'a Arc<Key>> {
-        let own = self.region().map(|own| &own.name);
-        self.keys_of_tenures(after, move |tenure| {
-            tenure.lost_home.as_ref() == Some(region) && Some(&tenure.epoch.region) == own
+        self.keys_of_tenures(after, move |tenure| tenure.is_inherited_from(self, region))
+    }
+
+    /// The number of those keys whose failback [erases material](State::failback_erases_material).
+    pub fn imports_inherited_from(&self, region: &RegionName) -> usize {
+        self.keys_of_tenures(None, |tenure| {
+            tenure.is_protected_import && tenure.is_inherited_from(self, region)
         })
+        .filter(|key| self.failback_erases_material(key))
+        .count()
+    }
+
+    /// Whether this site has imported material of another site's protected key, which it erases once that site has the
+    /// primary role again.
+    pub fn failback_erases_material(&self, key: &Key) -> bool {
+        key.is_protected_import()
+            && self.is_partner_copy(key)
+            && self
+                .materials_of(key.name, 0)
+                .any(|material| material.wrapped.is_some())
     }
 
     /// The orphans among the protected keys of `owner`.

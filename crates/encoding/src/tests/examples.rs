@@ -490,6 +490,7 @@ fn region_row() -> Region {
         dismissed_by: None,
         default_partners: BTreeSet::new(),
         restored_copy: None,
+        failover_suspended_until: None,
         applies_removals: false,
         as_of: None,
         restored_at: None,

@@ -9,8 +9,8 @@ use kms_domain::model::command::{
     PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses,
     RecordPredecessor, RecordRestoredCopy, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup,
     RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias,
-    SettleAside, SettleLoss, TagResource, TakeHomes, UntagResource, UpdateKeyDescription, UpdatePeerBlocks,
-    UpdatePrimaryRegion, VoteForMotion,
+    SettleAside, SettleLoss, SuspendFailover, TagResource, TakeHomes, UntagResource, UpdateKeyDescription,
+    UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
@@ -34,6 +34,7 @@ sampled! {
     Pulse { readings }
     RecordBackupProgress { covered_index, covered_at }
     RequireBackup { required }
+    SuspendFailover { until }
     AdoptBackupStore { store, settled_histories }
     RecoverKey { key, materials, incarnation, survived_destruction }
     AdoptedStore { id, location }
@@ -207,7 +208,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 125;
+pub(super) const COMMAND_KINDS: usize = 126;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -337,6 +338,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::AcceptParcel(_) => 119,
         Command::ChangePeerKey(_) => 120,
         Command::ListLostRevocations(_) => 124,
+        Command::SuspendFailover(_) => 125,
     }
 }
 
@@ -468,6 +470,7 @@ impl Sample for Command {
             119 => Self::AcceptParcel(source.draw()),
             120 => Self::ChangePeerKey(source.draw()),
             124 => Self::ListLostRevocations(source.draw()),
+            125 => Self::SuspendFailover(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

@@ -59,7 +59,7 @@ sampled! {
     Region {
         cluster, name, incarnation, feature_level, log_time, wrapping_key, hpke_key, signing_public,
         signing_private_wrapped, alias_revision, fenced, rollback_reporters, dismissed_by, default_partners,
-        restored_copy, applies_removals, as_of, restored_at,
+        restored_copy, applies_removals, as_of, restored_at, failover_suspended_until,
         backup_required, covered_index, covered_at, backup_store, settled_histories, is_witness,
     }
     WrappingKeyRow { id, root_key_id, wrapped, retired }

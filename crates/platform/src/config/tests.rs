@@ -257,3 +257,22 @@ fn stand_in_needs_another_region_and_forwarding() {
     config.http.as_mut().unwrap().hand_on = false;
     assert_eq!(config.first_problem().unwrap().0, "stand_in");
 }
+
+#[test]
+fn short_failover_delay_needs_development_mode() {
+    let mut config = load(&format!("{EXAMPLE}\n[failover]\nautomatic_after_s = 30\n")).unwrap();
+    for (mode, after_s, is_witness, is_valid) in [
+        (Mode::Production, 29, false, false),
+        (Mode::Development, 5, false, true),
+        (Mode::Development, 4, false, false),
+        (Mode::Production, 30, true, false),
+    ] {
+        (config.mode, config.witness) = (mode, is_witness);
+        config.failover.as_mut().unwrap().automatic_after_s = after_s;
+        assert_eq!(
+            config.failover_problem().is_none(),
+            is_valid,
+            "{mode:?} {after_s}"
+        );
+    }
+}

@@ -25,6 +25,7 @@ impl Config {
             .or_else(|| self.xks.as_ref()?.problem())
             .or_else(|| self.console_problem())
             .or_else(|| self.stand_in_problem())
+            .or_else(|| self.failover_problem())
             .or_else(|| self.consensus_problem())
             .or_else(|| self.limits_problem())
             .or_else(|| self.backup_problem())

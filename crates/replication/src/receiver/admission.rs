@@ -152,7 +152,7 @@ impl Receiver {
             Condition::NotPartner => {
                 Status::permission_denied(format!("{name} is not in stand_in.regions here"))
             }
-            Condition::NotMember => Status::permission_denied("only council members may list a site's keys"),
+            Condition::NotMember => Status::permission_denied("only members of the council may ask that"),
             Condition::RolledBackHere | Condition::FencedHere => Status::aborted("this region is fenced"),
         }
     }

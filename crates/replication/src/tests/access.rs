@@ -177,6 +177,7 @@ impl World {
                 self.answers_council(Question::Inventory("eu-west-1".to_owned()))
                     .await,
             ],
+            "`ReportStatus`" => vec![is_admitted(receiver.report_status(self.empty()).await)],
             "`CopyBlocks`" => vec![is_admitted(receiver.copy_blocks(self.empty()).await)],
             "`DeliverParcel`" => vec![is_admitted(receiver.deliver_parcel(self.empty()).await)],
             "`HoldParcel`" => vec![is_admitted(receiver.hold_parcel(self.empty()).await)],
@@ -245,7 +246,7 @@ fn is_admitted<T>(outcome: Result<T, Status>) -> bool {
 #[tokio::test]
 async fn receiver_enforces_every_cell_of_the_documented_table() {
     let table = documented_table();
-    assert_eq!(table.len(), 21);
+    assert_eq!(table.len(), 22);
 
     // Without any condition, everything is served.
     for condition in Condition::ALL.map(Some).into_iter().chain([None]) {

@@ -410,6 +410,7 @@ impl TestRegion {
             forwarded_requests: None,
             forwarded_kmip: None,
             driver: None,
+            status: None,
             witness: None,
             region: Arc::clone(self) as Arc<dyn LocalRegion>,
             key_ring: Arc::new(self.keys.clone()),

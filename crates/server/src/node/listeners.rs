@@ -4,7 +4,7 @@ use super::health::HealthService;
 use super::open_files::{capacity_for_callers, capacity_for_peers};
 use super::start::replication_limits;
 use super::{NodeError, Readiness, Running};
-use kms_admin::{AdminParts, AdminService};
+use kms_admin::{AdminParts, AdminService, Automation};
 use kms_aws_api::{Authenticator, AwsApi, Balancing, RegionForwarder, WithConsole};
 use kms_grpc_api::KmsService;
 use kms_iam::web_identity::WebIdentities;
@@ -71,24 +71,37 @@ pub(super) fn listen(running: &Running) -> Result<Listeners, NodeError> {
     };
 
     let stop = &listeners.stop_internal;
-    listeners.internal.push(raft(running, stop.clone())?);
-
     let service = service(running);
+    let admin_service = admin_service(running, Arc::clone(&service));
+    let automation = admin_service.automation();
+    listeners
+        .internal
+        .push(raft(running, automation.clone(), stop.clone())?);
+
     let serves_callers = !is_witness(running);
     let http = running.config.http.as_ref().filter(|_| serves_callers);
     let http = http.map(|http| (http, Arc::new(aws_api(running, http, Arc::clone(&service)))));
     let forwarded_requests = http.as_ref().map(|(_, api)| Arc::clone(api));
-    listeners
-        .internal
-        .push(replication(running, &service, forwarded_requests, stop.clone())?);
+    listeners.internal.push(replication(
+        running,
+        &service,
+        (forwarded_requests, automation.clone()),
+        stop.clone(),
+    )?);
 
     let stop = &listeners.stop_public;
     listeners
         .public
-        .push(admin(running, Arc::clone(&service), stop.clone())?);
+        .push(admin(running, admin_service, stop.clone())?);
     if !serves_callers {
         return Ok(listeners);
     }
+
+    // Automatic steps are operator calls, so they end with those.
+    let steps = stop.clone().run_until_cancelled_owned(automation.run());
+    listeners
+        .public
+        .push(tokio::spawn(async { steps.await.unwrap_or_default() }));
 
     listeners.public.extend(xks(running, &service, stop.clone())?);
     listeners.public.extend(kmip(running, &service, stop.clone())?);
@@ -295,11 +308,7 @@ fn client(
     )
 }
 
-fn admin(
-    running: &Running,
-    service: Arc<Service>,
-    stop: CancellationToken,
-) -> Result<JoinHandle<()>, NodeError> {
+fn admin_service(running: &Running, service: Arc<Service>) -> AdminService {
     let parts = AdminParts {
         backups: running.backups.clone(),
         store_health: running.store_health.clone(),
@@ -318,8 +327,17 @@ fn admin(
         rebuilder: Arc::clone(&running.rebuilder),
         commit: crate::version::commit(),
         started_at: running.started_at,
+        automatic_steps: Default::default(),
     };
     let routes = standard_routes(ADMIN, kms_proto::admin::FILE_DESCRIPTOR_SET, &running.readiness);
+    AdminService::new(service, parts, Router::new(routes))
+}
+
+fn admin(
+    running: &Running,
+    service: AdminService,
+    stop: CancellationToken,
+) -> Result<JoinHandle<()>, NodeError> {
     let cluster = running.config.cluster.clone();
     let identify: Identify<_> = Arc::new(move |_, chain, address| {
         let identity = identity::operator(&cluster, chain)?;
@@ -333,16 +351,14 @@ fn admin(
         balancers: Balancers::default(),
         messages: MessageLimits::public(&running.config.limits),
     };
-    serve(
-        listener,
-        identify,
-        AdminService::new(service, parts, Router::new(routes)),
-        running,
-        stop,
-    )
+    serve(listener, identify, service, running, stop)
 }
 
-fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, NodeError> {
+fn raft(
+    running: &Running,
+    automation: Automation,
+    stop: CancellationToken,
+) -> Result<JoinHandle<()>, NodeError> {
     let trails = TrailService::server(Arc::clone(&running.audit));
     let usage = UsageService::server(running.raft.clone(), Arc::clone(&running.usage));
     let routes = standard_routes(RAFT, &[], &running.readiness)
@@ -350,6 +366,7 @@ fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, No
         .add_service(trails)
         .add_service(TransferService::server(running.hierarchy()))
         .add_service(SharingService::server(running.backups.clone()))
+        .add_service(automation.server())
         .add_service(usage);
 
     let cluster = running.config.cluster.clone();
@@ -388,7 +405,7 @@ fn raft(running: &Running, stop: CancellationToken) -> Result<JoinHandle<()>, No
 fn replication(
     running: &Running,
     service: &Arc<Service>,
-    forwarded_requests: Option<Arc<AwsApi>>,
+    (forwarded_requests, automation): (Option<Arc<AwsApi>>, Automation),
     stop: CancellationToken,
 ) -> Result<JoinHandle<()>, NodeError> {
     let clock = running.clock.clone();
@@ -400,6 +417,7 @@ fn replication(
         forwarded_requests: forwarded_requests.map(|api| api as Arc<dyn ForwardedRequestHandler>),
         forwarded_kmip: Some(Arc::new(ForwardedChanges(Arc::clone(service)))),
         driver: Some(running.replication.clone()),
+        status: Some(Arc::new(automation)),
         witness: Some(Arc::<Audit>::clone(&running.audit)),
     });
     let routes = standard_routes(REPLICATION, &[], &running.readiness).add_service(receiver);

@@ -22,6 +22,9 @@ const NODES_IN_USE: &str = "x-concord-nodes-in-use";
 /// `eu-west-1=3,ap-southeast-1=0`.
 const LOST_AT: &str = "x-concord-lost-at";
 
+/// The header in which it says, in the same form, how many nodes of each partner it uses.
+const READY_AT: &str = "x-concord-ready-at";
+
 /// The header in which a generated load balancer names its region, the revision of its file, and its machine.
 const BALANCER: &str = "x-concord-balancer";
 
@@ -114,7 +117,8 @@ fn peer_wait_limit(uri: &Uri) -> Option<Duration> {
 }
 
 /// Also fails while the region may lack revocations. `/readyz` must not, because operators and peers have to reach such
-/// a region. The headers can only fail their own probe or affect status, so they need no authentication.
+/// a region. The headers can only fail their own probe, affect status or hold back an automatic failover, so they need no
+/// authentication.
 async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (StatusCode, &'static str) {
     let header = |name| {
         headers
@@ -125,13 +129,23 @@ async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (St
     if let Some(node) = probed.node() {
         node.readiness
             .record_balancer_check(headers.contains_key(NODES_IN_USE), header(BALANCER));
+
+        // A balancer that follows failovers would leave a partner that still works for its callers.
+        for partner in node.config.stand_in_partners() {
+            let follows_failovers = nodes_at(header(LOST_AT), partner).is_some();
+            if follows_failovers && nodes_at(header(READY_AT), partner) != Some("0") {
+                node.readiness.record_partner_reached(partner);
+            }
+        }
     }
 
     let Some(node) = serving_keys(&probed) else {
         return response(false);
     };
     let is_checked = |partner: &RegionName| {
-        !header(NODES_IN_USE).is_empty() && header(LOST_AT).contains(&format!("{partner}="))
+        !header(NODES_IN_USE).is_empty()
+            && nodes_at(header(LOST_AT), partner).is_some()
+            && (node.config.failover.is_none() || nodes_at(header(READY_AT), partner).is_some())
     };
     let partners = node
         .raft
@@ -142,10 +156,7 @@ async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (St
         node.readiness.record_outdated_check();
     }
     // A region that is cut off cannot know that it was declared lost. If both sides have failed over, both stay ready.
-    let mut reports = header(LOST_AT)
-        .split(',')
-        .filter_map(|report| report.split_once('='));
-    if reports
+    if reports(header(LOST_AT))
         .any(|(partner, nodes)| nodes.parse().is_ok_and(|nodes: u32| nodes > 0) && !is_lost(&node, partner))
     {
         return response(false);
@@ -156,6 +167,17 @@ async fn ready_for_keys(State(probed): State<Probed>, headers: HeaderMap) -> (St
         return response(caught_up.is_ok() && node.readiness.serves_keys());
     }
     response(true)
+}
+
+/// Splits a header such as `eu-west-1=3,ap-southeast-1=0`.
+fn reports(header: &str) -> impl Iterator<Item = (&str, &str)> {
+    header
+        .split(',')
+        .filter_map(|report| report.trim().split_once('='))
+}
+
+fn nodes_at<'h>(header: &'h str, partner: &RegionName) -> Option<&'h str> {
+    reports(header).find_map(|(region, nodes)| (region == partner.as_str()).then_some(nodes))
 }
 
 /// Succeeds only if a stand-in partner is declared lost, so that no failure can look like that report.

@@ -45,6 +45,7 @@ kms_audit_kept_aside_bytes Space that is reserved for the audit trail on its dis
 kms_audit_oldest_timestamp_seconds Unix time of the oldest record in the node's audit trail.
 kms_audit_refuses_calls 1 if the node rejects all requests because it cannot write its audit trail, else 0.
 kms_audit_removed_early_total Audit records deleted before their retention ended, because of the size limit.
+kms_automatic_steps_total Failovers and failbacks that the node has carried out without an operator.
 kms_backup_age_seconds Age of the newest backup in the node's backup folder or bucket; infinite if there is none.
 kms_backup_check_failing On the leader, 1 if a check of the backup store has found this cause, else 0.
 kms_backup_covered_index The last log entry that a restore from the backup store would recover.
@@ -68,6 +69,7 @@ kms_disk_free_bytes Free space on the disk of the data folder.
 kms_disk_kept_aside_bytes Space that is reserved for the Raft log on the data disk. It counts as used.
 kms_disk_latency_seconds The current duration of a synced write on the data disk or the audit disk, whichever is slower.
 kms_disputed_resources Keys, KMIP objects and IAM resources with settings that are disputed since a failover.
+kms_failover_paused 1 if automatic failover is suspended, or waits for a failback from this region, else 0.
 kms_hsm_call_duration_seconds Time that an HSM took for an operation, including failed ones.
 kms_hsm_calls_total Operations sent to an HSM, by outcome.
 kms_hsm_keys_near_limit HSM keys that have used half of their 2^32 encryptions, and still encrypt on this node.

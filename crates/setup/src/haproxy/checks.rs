@@ -70,16 +70,19 @@ pub(super) fn checked_servers(
     if servers.iter().any(|server| server.probes_offset != offset) {
         return Ok(lines(servers.iter().map(|server| &server.tracking)));
     }
-    let reports: Vec<String> = topology
-        .stand_ins_of(region)
-        .iter()
-        .map(|partner| {
-            format!("{partner}=%[nbsrv({endpoint}-{region}-lost-at-{partner}),mul(check.has_started)]")
-        })
-        .collect();
+
+    // For each partner, count the servers that are up in the backend whose name ends with the partner's.
+    let counts = |backend: String| {
+        let partners = topology.stand_ins_of(region).into_iter();
+        partners
+            .map(|partner| format!("{partner}=%[nbsrv({backend}-{partner}),mul(check.has_started)]"))
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let headers = format!(
-        r"X-Concord-Nodes-In-Use: %[be_name,nbsrv]\r\nX-Concord-Lost-At: {}\r\nX-Concord-Balancer: {endpoint} {REVISION} %[hostname]\r\n",
-        reports.join(",")
+        r"X-Concord-Nodes-In-Use: %[be_name,nbsrv]\r\nX-Concord-Lost-At: {}\r\nX-Concord-Ready-At: {}\r\nX-Concord-Balancer: {endpoint} {REVISION} %[hostname]\r\n",
+        counts(format!("{endpoint}-{region}-lost-at")),
+        counts(format!("{endpoint}-nodes-of"))
     );
     Ok(format!(
         "    tcp-check connect

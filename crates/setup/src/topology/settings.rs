@@ -6,7 +6,7 @@ use anyhow::ensure;
 use toml::{Table, Value};
 
 /// The keys of `kmsd.toml` that other generated files depend on, each with the topology's field that sets it.
-const RESERVED: [(&str, &str); 11] = [
+const RESERVED: [(&str, &str); 12] = [
     ("cluster", "cluster"),
     ("region", "[regions.NAME]"),
     ("node_id", "[regions.NAME]"),
@@ -14,6 +14,7 @@ const RESERVED: [(&str, &str); 11] = [
     ("mode", "mode"),
     ("seal", "[seal] or [region_seal.NAME]"),
     ("stand_in", "[stand_in]"),
+    ("failover", "[failover]"),
     ("admin.approvals", "approvals"),
     ("http.proxy_protocol_from", "balancer.networks"),
     ("kmip.proxy_protocol_from", "balancer.networks"),
@@ -95,6 +96,11 @@ impl Topology {
             && !self.partners_of(region).is_empty()
         {
             overlay.insert("stand_in".to_owned(), Table::try_from(stand_in)?.into());
+        }
+        if let Some(failover) = &self.failover
+            && !self.is_witness(region)
+        {
+            overlay.insert("failover".to_owned(), Table::try_from(failover)?.into());
         }
 
         if let Some(balancer) = &self.balancer {

@@ -207,7 +207,7 @@ fn ipv6_addresses_have_brackets_except_in_certificates() {
 fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
     let sections = &EXAMPLE[EXAMPLE.find("\n# [endpoints").unwrap()..EXAMPLE.find("# [seal").unwrap()];
     let text = format!(
-        "{EXAMPLE}{}[regions.eu-west-1]\n1 = \"b\"\n",
+        "{EXAMPLE}{}[regions.eu-west-1]\n1 = \"b\"\n[regions.third]\n1 = \"c\"\n",
         sections.replace("\n# ", "\n")
     )
     .replace("approvals = false", "approvals = true")
@@ -234,6 +234,10 @@ fn invalid_endpoints_roles_and_settings_are_rejected_by_name() {
         ("\"b\"", "\"kms-1.example.com:7106\"", "7 apart"),
         ("viewers = []", "viewers = ['bob']", "Choose one role"),
         ("log.format", "admin.approvals", "cannot set admin.approvals"),
+        ("after_s = 300", "after_s = 29", "must be from 30 to 86400"),
+        ("[regions.third]\n1 = \"c\"\n", "", "needs three regions"),
+        ("\"bob\"", "\"automatic\"", "no operator can have it"),
+        ("log.format", "failover.automatic_after_s", "cannot set failover"),
         ("us-east-1.1]", "us-east-1.9]", "names no node"),
     ] {
         let error = read(&text.replace(valid, invalid)).unwrap_err();

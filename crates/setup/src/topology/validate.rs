@@ -43,6 +43,7 @@ impl Topology {
         self.validate_seals()?;
         self.validate_kubernetes()?;
         self.validate_endpoints()?;
+        self.validate_failover()?;
         self.validate_settings()?;
         self.validate_listeners()
     }

@@ -115,6 +115,11 @@ const SYNTHETIC: &[(&str, &str)] = &[
     ("KmsMigrationImpaired", "kms_migration_impaired 1\n"),
     ("KmsProtectionIncomplete", "kms_protection_incomplete 1\n"),
     ("KmsStandInIncomplete", "kms_stand_in_incomplete 1\n"),
+    (
+        "KmsAutomaticStep",
+        "kms_automatic_steps_total{step=\"failover\"} COUNT\n",
+    ),
+    ("KmsFailoverPaused", "kms_failover_paused 1\n"),
     ("KmsBalancerSilent", "kms_balancer_silent 1\n"),
     ("KmsStandingIn", "kms_standing_in 1\n"),
     ("KmsRegionFenced", "kms_region_fenced 1\n"),

@@ -137,21 +137,12 @@ impl AdminCall {
         }
 
         Some(Motion {
-            previous: state.newest_resolution()?.digest,
-            members: state.council().to_vec(),
-            reason: format!("failback of accounts to {region}"),
-            operator: self.operator().to_owned(),
-            time: self.clock.now(),
-            lost: Vec::new(),
-            order: Vec::new(),
-            consents: Vec::new(),
-            second_operator: None,
-            founders: Vec::new(),
             failback: Some(Failback {
                 from: self.config.region.clone(),
                 to: region.clone(),
                 accounts,
             }),
+            ..self.blank_motion(state, &format!("failback of accounts to {region}"))
         })
     }
 }

@@ -43,6 +43,13 @@ impl Recovery<'_> {
                      key may stop an application, or add access. To choose, use `kmsctl disaster revocations`."
                 ),
             ),
+            Decision::ImportedMaterial => (
+                arguments.move_imported_material,
+                format!(
+                    "Key material was imported at the successor during the outage. It will move to {region}, and be erased \
+                     at the successor, so those keys stop again if {region} does. Keep your own copy of it."
+                ),
+            ),
             Decision::Disputes if arguments.keep_disputed.is_some() => return Ok(()),
             Decision::Disputes => {
                 return Err(Failure::Undecided(format!(

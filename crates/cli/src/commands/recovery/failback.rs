@@ -351,6 +351,7 @@ pub(crate) async fn give_back(
         let request = GiveBackKeysRequest {
             region: region.to_owned(),
             marker: sum.next_marker.take(),
+            keeps_imported_material: false,
         };
         let page = connection.call(request).await?;
         let has_stalled = page.moving > 0 && page.unfinished > 0 && page.moved() == 0 && page.declined == 0;

@@ -72,6 +72,20 @@ backup. The owner cannot cancel that deletion. Run this in the restored region i
     /// Fail back: return primary keys to a region that was lost and has returned
     #[command(visible_alias = "failback")]
     GiveBack(GiveBack),
+    /// Suspend automatic failover and failback in all regions, for planned work
+    #[command(after_help = "\
+Run this before you stop a whole site for longer than failover.automatic_after_s. A rolling restart needs no
+suspension. Repeating the command replaces the time, and `kmsctl recover` still works meanwhile.
+
+Example:
+  kmsctl disaster suspend --for 2h")]
+    Suspend {
+        /// How long the suspension lasts, such as 30m or 2h; at most 7d
+        #[arg(long = "for", value_name = "TIME", value_parser = crate::parse::long_duration)]
+        duration: Duration,
+    },
+    /// End the suspension of automatic failover and failback
+    Resume,
     /// List the keys, aliases and principals that would fail or gain access if a region were lost
     Readiness(Readiness),
     /// Run a real failover and failback on a healthy region, and report the timings
@@ -201,6 +215,8 @@ impl DisasterCommand {
             }
             Self::Revocations(command) => command.run(session).await,
             Self::Reprieve { key, reason } => reprieve(session, key, reason).await,
+            Self::Suspend { duration } => Box::pin(super::suspension::suspend(session, *duration)).await,
+            Self::Resume => Box::pin(super::suspension::resume(session)).await,
             Self::Readiness(readiness) => readiness.run(session).await,
             Self::Drill(drill) => drill.run(session).await,
             Self::Status => status(session).await,

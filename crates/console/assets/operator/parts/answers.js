@@ -11,6 +11,7 @@ const QUESTIONS = [
   ["now", "Down now"],
   ["lose_node", "You lose a node"],
   ["lose_region", "You lose the region"],
+  ["failover", "The region needs a failover"],
   ["lose_disks", "You lose all disks"],
   ["restart", "Everything restarts"],
 ];

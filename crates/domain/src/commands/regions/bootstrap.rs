@@ -38,6 +38,7 @@ pub(crate) fn handle(state: &State, command: &Bootstrap) -> Outcome {
         dismissed_by: None,
         default_partners: [].into(),
         restored_copy: None,
+        failover_suspended_until: None,
         applies_removals: false,
         as_of: None,
         restored_at: None,

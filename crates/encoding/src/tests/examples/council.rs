@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kms_domain::model::command::{
     AbandonReplicas, ExcludeReplicas, JoinCouncil, LiftFence, PledgeBallot, RecordDismissal,
     RecordPredecessor, RecordRestoredCopy, RemakeReplicas, SettleAside, SettleDisputes, SettleLoss,
-    TakeHomes, VoteForMotion,
+    SuspendFailover, TakeHomes, VoteForMotion,
 };
 use kms_domain::model::council::{
     BallotId, BallotRow, CouncilMember, Failback, Motion, Resolution, Vote, VotedFor,
@@ -380,6 +380,12 @@ pub(super) fn council_commands() -> Vec<(&'static str, Command)> {
             "record-restored-copy",
             Command::RecordRestoredCopy(RecordRestoredCopy {
                 incarnation: Incarnation([0x5a; 16]),
+            }),
+        ),
+        (
+            "suspend-failover",
+            Command::SuspendFailover(SuspendFailover {
+                until: Some(kms_domain::vocabulary::Timestamp(1_800_000_000_000)),
             }),
         ),
         (

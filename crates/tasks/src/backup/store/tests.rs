@@ -53,6 +53,7 @@ fn region() -> Region {
         dismissed_by: None,
         default_partners: [].into(),
         restored_copy: None,
+        failover_suspended_until: None,
         applies_removals: false,
         as_of: None,
         restored_at: None,

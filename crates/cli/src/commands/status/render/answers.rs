@@ -18,6 +18,7 @@ pub(super) fn forecasts(regions: &[RegionSummary]) -> Vec<String> {
     for (name, text) in answers_to(Question::LoseRegion, regions) {
         rows.push((one_line(&format!("lose {name}:")), text.to_owned()));
     }
+    rows.extend(grouped("failover:", Question::Failover, regions));
     rows.extend(grouped("lose all disks:", Question::LoseDisks, regions));
     rows.extend(grouped("restart:", Question::Restart, regions));
 
