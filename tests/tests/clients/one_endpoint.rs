@@ -1,6 +1,7 @@
 //! Applications with default settings keep working through the HAProxy configuration of `kmsctl setup`, over TLS.
 
 mod applications;
+mod automatic;
 mod caller;
 mod maintenance;
 mod protected_account;

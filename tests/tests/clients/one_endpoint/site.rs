@@ -23,10 +23,10 @@ use tokio::net::TcpStream;
 
 pub(super) const ENDPOINT_PORT: u16 = 8443;
 const ISSUER_PORT: u16 = 9443;
-const STAND_IN_BASE: u16 = 7210;
+pub(super) const STAND_IN_BASE: u16 = 7210;
 const THIRD_REGION_BASE: u16 = 7310;
-/// The group id of the nodes of us-east-1, by which the packet filter recognizes their connections.
-const ADDRESSED_GROUP: u32 = 7100;
+/// The group id of each region's nodes, by which the packet filter recognizes their connections.
+const GROUPS: [(&str, u32); 3] = [("us-east-1", 7100), ("eu-west-1", 7200), ("ap-southeast-1", 7300)];
 
 // The listeners' offsets from a node's base port.
 const ADMIN: u16 = 2;
@@ -66,6 +66,8 @@ impl Layout {
 pub(super) struct Site {
     forwards: bool,
     protects: bool,
+    /// The setting `failover.automatic_after_s`.
+    delay_s: Option<u64>,
     /// The program with which nodes start.
     pub(super) kmsd: PathBuf,
     /// The node ids of us-east-1.
@@ -104,6 +106,7 @@ impl Site {
         let mut site = Self {
             forwards: layout.forwards,
             protects: false,
+            delay_s: None,
             kmsd: binaries()?.kmsd,
             ids: 1..=layout.nodes,
             peers: vec![("eu-west-1", STAND_IN_BASE)],
@@ -135,6 +138,12 @@ impl Site {
         self.generate().await
     }
 
+    /// Makes failover automatic in the files. Running nodes need a restart.
+    pub(super) async fn add_automatic_failover(&mut self, delay_s: u64) -> anyhow::Result<()> {
+        self.delay_s = Some(delay_s);
+        self.generate().await
+    }
+
     async fn generate(&self) -> anyhow::Result<()> {
         let mut topology = format!(
             "cluster = 'prod'
@@ -155,6 +164,9 @@ impl Site {
                 "stand_in.protected_accounts = ['111122223333']\nregions.ap-southeast-1.witness = true\n";
         } else {
             topology += "stand_in.protected_accounts = []\n";
+        }
+        if let Some(delay_s) = self.delay_s {
+            topology += &format!("failover.automatic_after_s = {delay_s}\n");
         }
         if self.forwards {
             topology += "stand_in.forward_plaintexts = true\n";
@@ -318,15 +330,17 @@ impl Site {
 
     /// Returns how many requests eu-west-1 has served for us-east-1.
     pub(super) async fn stand_in_requests(&self) -> anyhow::Result<u64> {
+        self.stand_in_metric("kms_stand_in_requests_total").await
+    }
+
+    /// Returns the sum of the series of eu-west-1 that start with `prefix`.
+    pub(super) async fn stand_in_metric(&self, prefix: &str) -> anyhow::Result<u64> {
         let metrics = http_get(STAND_IN_BASE + METRICS, "/metrics").await?;
-        let mut requests = 0;
-        for line in metrics
-            .lines()
-            .filter(|line| line.starts_with("kms_stand_in_requests_total"))
-        {
-            requests += line.rsplit_once(' ').context("no value")?.1.parse::<u64>()?;
+        let mut sum = 0;
+        for line in metrics.lines().filter(|line| line.starts_with(prefix)) {
+            sum += line.rsplit_once(' ').context("no value")?.1.parse::<u64>()?;
         }
-        Ok(requests)
+        Ok(sum)
     }
 
     /// Returns the node ids of us-east-1, starting with the node that has the most callers.
@@ -361,13 +375,28 @@ impl Site {
 
     /// Drops the packets between us-east-1 and its peers.
     pub(super) async fn cut_links(&self) -> anyhow::Result<()> {
-        self.drop_packets(self.ids.clone().map(|id| self.base(id) + REPLICATION))
-            .await?;
-        for (_, base) in &self.peers {
-            let port = base + REPLICATION;
+        for (peer, _) in &self.peers {
+            self.cut_link("us-east-1", peer).await?;
+            self.cut_link(peer, "us-east-1").await?;
+        }
+        Ok(())
+    }
+
+    /// Drops the packets of the connections that one region opens to another.
+    pub(super) async fn cut_link(&self, from: &str, to: &str) -> anyhow::Result<()> {
+        let (_, group) = GROUPS
+            .iter()
+            .find(|(region, _)| *region == from)
+            .context("no such region")?;
+        let bases = match self.peers.iter().find(|(region, _)| *region == to) {
+            Some((_, base)) => vec![*base],
+            None => self.ids.clone().map(|id| self.base(id)).collect(),
+        };
+
+        for port in bases.into_iter().map(|base| base + REPLICATION) {
             self.run(&format!(
-                "nft 'add chain inet site links {{ type filter hook output priority 0; }}; \
-                 add rule inet site links meta skgid {ADDRESSED_GROUP} tcp dport {port} drop'"
+                "nft 'add table inet site; add chain inet site links {{ type filter hook output priority 0; }}; \
+                 add rule inet site links meta skgid {group} tcp dport {port} drop'"
             ))
             .await?;
         }
@@ -463,12 +492,9 @@ impl Drop for Site {
 
 fn start_node(node: &NodeFiles, kmsd: &Path) -> anyhow::Result<()> {
     let mut command = std::process::Command::new(kmsd);
-    if node
-        .folder
-        .parent()
-        .is_some_and(|region| region.ends_with("us-east-1"))
-    {
-        command.gid(ADDRESSED_GROUP);
+    let folder = node.folder.parent().context("the node has no region")?;
+    if let Some((_, group)) = GROUPS.iter().find(|(region, _)| folder.ends_with(region)) {
+        command.gid(*group);
     }
     let log = File::options().create(true).append(true).open(node.log())?;
     command.stdout(log.try_clone()?).stderr(log);
@@ -478,7 +504,8 @@ fn start_node(node: &NodeFiles, kmsd: &Path) -> anyhow::Result<()> {
 /// Returns the whole response, or fails unless its status is 200.
 async fn http_get(port: u16, path: &str) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    let headers = "X-Concord-Nodes-In-Use: 1\r\nX-Concord-Lost-At: us-east-1=0,eu-west-1=0";
+    let headers = "X-Concord-Nodes-In-Use: 1\r\nX-Concord-Lost-At: us-east-1=0,eu-west-1=0\r\n\
+                   X-Concord-Ready-At: us-east-1=0,eu-west-1=0";
     stream
         .write_all(format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n").as_bytes())
         .await?;

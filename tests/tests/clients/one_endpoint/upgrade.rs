@@ -77,7 +77,7 @@ async fn run(packed: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn raise_level(site: &Site, region: &str) -> anyhow::Result<()> {
+pub(super) async fn raise_level(site: &Site, region: &str) -> anyhow::Result<()> {
     site.retry(&format!("kmsctl -c {region} region raise-feature-level --yes"))
         .await
         .map(drop)

@@ -64,6 +64,9 @@ struct Arguments {
     )]
     #[arg(default_value = production::plan::Plan::SHORT)]
     steps: Vec<production::plan::Step>,
+    /// How long a site stops and starts in the task `flap` [default: 2]
+    #[arg(long, requires = "production", value_parser = clap::value_parser!(u64).range(1..=60))]
+    flap_minutes: Option<u64>,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -172,6 +175,9 @@ async fn run_production(arguments: &Arguments, seed: u64) -> anyhow::Result<Exit
         None => production::plan::Plan::of_steps(seed, arguments.steps.clone()),
     };
     plan.keep = arguments.keep;
+    if let Some(minutes) = arguments.flap_minutes {
+        plan.flap_for = Duration::from_secs(60 * minutes);
+    }
     let Some(report) = production::run(plan, std::io::stdout()).await? else {
         return Ok(ExitCode::from(Verdict::Invalid.exit_code()));
     };

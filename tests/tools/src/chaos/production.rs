@@ -6,6 +6,7 @@
 mod application;
 mod claims;
 mod credentials;
+mod flapping;
 mod installation;
 mod journal;
 mod operator;
@@ -89,6 +90,7 @@ pub async fn run(mut plan: Plan, out: impl Write + Send + 'static) -> anyhow::Re
     let history = Arc::new(History::default());
     let setting_up = Box::pin(Operator::set_up(installation, &journal, &history, plan.seed)).await;
     let (mut operator, load) = setting_up.inspect_err(|_| journal.repeat_details())?;
+    operator.flap_for = plan.flap_for;
 
     let (mut steps, mut counts) = (0, Counts::default());
     while history.findings().is_empty()

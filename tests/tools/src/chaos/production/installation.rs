@@ -36,6 +36,8 @@ pub(super) const RECOVER: &str =
     "kmsctl recover --yes --disks-are-gone --apply-revocations --keep-disputed returned";
 /// The prefix of the backups in the bucket.
 pub(super) const BACKUPS: &str = "backups";
+/// The shortest delay that production allows, so that automatic steps meet as many faults as possible.
+pub(super) const FAILOVER_DELAY: Duration = Duration::from_secs(30);
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(20);
 
 const TEST: &str = "chaos on a production installation";
@@ -193,9 +195,11 @@ impl Installation {
         text += &format!(
             "regions.{WITNESS}.witness = true\nhome_region = '{}'\n\
              stand_in = {{ regions = {SITES:?}, protected_accounts = ['{ACCOUNT}'] }}\n\
+             failover.automatic_after_s = {}\n\
              balancer = {{ networks = ['127.0.0.2/32'], source = '127.0.0.2' }}\n\
              backup = {{ url = '{}', rehearse_every_s = {} }}\n",
             SITES[0],
+            FAILOVER_DELAY.as_secs(),
             self.s3.url(BACKUPS),
             REHEARSAL_INTERVAL.as_secs(),
         );

@@ -49,6 +49,7 @@ pub(super) struct Operator {
     pub(super) names: u64,
     /// The number of failovers after which the successor has created a key and a grant.
     pub(super) managed_failovers: usize,
+    pub(super) flap_for: Duration,
 }
 
 impl Operator {
@@ -89,6 +90,7 @@ impl Operator {
             revoked: Vec::new(),
             names: 0,
             managed_failovers: 0,
+            flap_for: Duration::ZERO,
         };
         for site in SITES {
             let caller = operator.application.caller(site)?;
@@ -132,6 +134,7 @@ impl Operator {
             Task::ReplaceNode => self.replace_node(region).await,
             Task::FailOver => self.fail_over(region).await,
             Task::Restore => self.restore(region).await,
+            Task::Flap => Box::pin(self.flap(step)).await,
             Task::RevokeOperator
             | Task::RevokeKmipClient
             | Task::BlockAccessKey

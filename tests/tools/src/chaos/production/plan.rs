@@ -56,6 +56,8 @@ pub enum Task {
     FailOver,
     /// Restore the site after the loss of all its disks. Status must then lead to its readmission.
     Restore,
+    /// Do nothing but revoke, while the site stops and starts at random.
+    Flap,
     /// Revoke another operator's certificate.
     RevokeOperator,
     /// Revoke a KMIP client's certificate.
@@ -85,7 +87,10 @@ pub enum Task {
 impl Task {
     /// Whether the task itself stops nodes of its site.
     pub(super) const fn stops_nodes(self) -> bool {
-        matches!(self, Self::ReplaceNode | Self::FailOver | Self::Restore)
+        matches!(
+            self,
+            Self::ReplaceNode | Self::FailOver | Self::Restore | Self::Flap
+        )
     }
 
     /// How long status may take to report what the task damages in a site.
@@ -100,6 +105,7 @@ impl Task {
     fn allows(self, mishap: Mishap) -> bool {
         match mishap {
             Mishap::None => true,
+            _ if self == Self::Flap => false,
             Mishap::Interrupt | Mishap::Repeat | Mishap::LeaveOut if self.stops_nodes() => true,
             _ if self.stops_nodes() => false,
             // The other tasks only damage files, and run no command that a mishap could disturb.
@@ -226,6 +232,8 @@ pub struct Plan {
     pub planted: Option<String>,
     /// Whether the files are kept even if the run passes.
     pub keep: bool,
+    /// How long a site stops and starts in [`Task::Flap`].
+    pub flap_for: Duration,
     /// The remaining steps, the next one last.
     steps: Vec<Step>,
     /// Until when further steps are generated.
@@ -248,6 +256,7 @@ impl Plan {
             seed,
             planted: None,
             keep: false,
+            flap_for: Duration::from_secs(120),
             steps,
             end: None,
             random: SmallRng::seed_from_u64(seed),
