@@ -1,15 +1,10 @@
-//! The demo of `scripts/local-cluster up`: replicate a key, kill its primary region, fail over and fail back.
-//! An application of that region keeps using an ordinary key throughout.
-//!
-//! The key's primary starts in the second region. A failover also moves the lost region's accounts, and a
-//! failback does not return them, so killing the first region would change where users manage their account.
+//! The demo of `scripts/local-cluster up`: replicate a key, kill its primary region, and watch the failover and the
+//! failback. An application of that region keeps using an ordinary key throughout.
 
 mod application;
 
-pub use application::enable_stand_in;
-
 use crate::cluster::{ACCOUNT, Cluster};
-use crate::files::write_private;
+use crate::files::{read_text, write_private};
 use crate::hsm::HSMS;
 use crate::wait::until;
 use anyhow::Context;
@@ -20,6 +15,29 @@ use std::time::{Duration, Instant};
 
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const MESSAGE: &str = "attack at dawn";
+
+/// Lets the first two regions of a new cluster stand in for each other, and all of three or more fail over after the
+/// shortest delay. Call it before the nodes start.
+///
+/// # Errors
+/// If a configuration cannot be read or written.
+pub fn configure(cluster: &Cluster) -> anyhow::Result<()> {
+    let Some(partners) = cluster.regions().get(..2) else {
+        return Ok(());
+    };
+    for node in cluster.nodes() {
+        let path = cluster.node(&node).config();
+        let mut text = read_text(&path)?;
+        if partners.contains(&node.region) {
+            text += &format!("\n[stand_in]\nregions = {partners:?}\nforward_plaintexts = true\n");
+        }
+        if cluster.regions().len() > 2 {
+            text += "\n[failover]\nautomatic_after_s = 5\n";
+        }
+        write_private(&path, text.as_bytes())?;
+    }
+    Ok(())
+}
 
 /// Runs the demo and leaves every node running. Failover needs three regions. With two, the demo shows an
 /// outage and a planned move of the primary. With one, it shows only the loss of a node. If the cluster has
@@ -185,24 +203,13 @@ impl<W: Write> Demo<'_, W> {
 
     async fn failover(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
         let cluster = self.cluster;
+        let is_automatic = is_first_automatic_failover(cluster, lost, survivor).await?;
+
         self.kill_region(lost, survivor).await?;
         self.heading(&format!(
-            "Fail over: promote the replica in {survivor} to primary"
+            "{survivor} takes over, and its replica becomes the primary"
         ))?;
-        let promote = ["disaster", "promote", "--lost", lost, "--to", survivor];
-        // The council refuses to declare a region lost until its heartbeats have timed out.
-        let dry_run = [&["--context", survivor], &promote[..], &["--dry-run"]].concat();
-        until("the outage to be detected", SETTLED_WITHIN, || async {
-            cluster.kmsctl(&dry_run)
-        })
-        .await?;
-        let promote = [&promote[..], &["--reason", "demo", "--yes"]].concat();
-        self.show_command(survivor, &promote)?;
-        let promote = [&["--context", survivor], &promote[..]].concat();
-        until("the failover", SETTLED_WITHIN, || async {
-            cluster.kmsctl(&promote)
-        })
-        .await?;
+        self.await_step(is_automatic, survivor, survivor).await?;
         let remaining: Vec<String> = cluster
             .regions()
             .iter()
@@ -216,22 +223,35 @@ impl<W: Write> Demo<'_, W> {
         self.rotate(survivor, &remaining).await?;
         self.encrypt(survivor)?;
 
-        self.heading(&format!("Restart {lost}. It catches up and rejoins as a replica"))?;
+        self.heading(&format!("Restart {lost}. It catches up, and gets its keys back"))?;
         cluster.bring_up_region(lost).await?;
-        self.wait_for_primary(survivor, cluster.regions()).await?;
-
-        self.heading(&format!(
-            "Fail back, and decrypt in {lost} what was encrypted while it was down"
-        ))?;
-        self.show_command(survivor, &["disaster", "give-back", lost, "--yes"])?;
-        until("the failback", SETTLED_WITHIN, || async {
-            // The command also fails if one of the user's keys cannot move, so only the demo's key counts.
-            let result = cluster.kmsctl(&["--context", survivor, "disaster", "give-back", lost, "--yes"]);
-            check_primary(cluster, lost, &self.key, lost).or_else(|error| result.and(Err(error)))
-        })
-        .await?;
+        self.await_step(is_automatic, survivor, lost).await?;
         self.wait_for_primary(lost, cluster.regions()).await?;
+
+        self.heading(&format!("Decrypt in {lost} what was encrypted while it was down"))?;
         self.decrypt(lost)
+    }
+
+    /// Waits until `primary` has taken the key's primary role, in a failover to `survivor` or in the failback.
+    async fn await_step(&mut self, is_automatic: bool, survivor: &str, primary: &str) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        if is_automatic {
+            self.detail("Nobody runs a command.")?;
+        } else {
+            self.detail("Only a new cluster's first failover is automatic here, because each later failback waits longer.")?;
+            self.show_command(survivor, &["recover", "--yes"])?;
+        }
+
+        until("the primary to move", SETTLED_WITHIN, || async {
+            // The command also fails if one of the user's keys cannot move, so only the demo's key counts.
+            let result = if is_automatic {
+                Ok(String::new())
+            } else {
+                cluster.kmsctl(&["--context", survivor, "recover", "--yes"])
+            };
+            check_primary(cluster, primary, &self.key, primary).or_else(|error| result.and(Err(error)))
+        })
+        .await
     }
 
     async fn outage(&mut self, lost: &str, survivor: &str) -> anyhow::Result<()> {
@@ -412,6 +432,18 @@ impl<W: Write> Demo<'_, W> {
         writeln!(self.out, "    {text}")?;
         Ok(self.out.flush()?)
     }
+}
+
+/// Whether `survivor` would take over from `lost` automatically, and has never done so.
+async fn is_first_automatic_failover(cluster: &Cluster, lost: &str, survivor: &str) -> anyhow::Result<bool> {
+    let status = cluster.status(&cluster.leader(survivor).await?).await?;
+    let health = status.health.context("the node has reported no health")?;
+
+    let is_on = health
+        .automatic_failover
+        .is_some_and(|settings| settings.after_s.is_some() && settings.suspended_s.is_none());
+    let mut peers = health.peers.iter();
+    Ok(is_on && peers.all(|peer| peer.region != lost || peer.automatic_failovers == 0))
 }
 
 /// Checks that the key is enabled in `region`, and that this region considers `primary` its primary.

@@ -202,7 +202,7 @@ fn prepare(state: &Path, binaries: Binaries, shape: Shape, hsm: bool) -> anyhow:
     let is_new = !Cluster::is_in(state);
     let cluster = Cluster::open_or_create(state, binaries, plan)?;
     if is_new {
-        demo::enable_stand_in(&cluster)?;
+        demo::configure(&cluster)?;
         cluster.enable_console(&BTreeMap::new(), None)?;
     }
 

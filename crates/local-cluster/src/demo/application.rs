@@ -4,7 +4,7 @@
 
 use super::{MESSAGE, SETTLED_WITHIN};
 use crate::cluster::{ACCOUNT, Cluster, Endpoint};
-use crate::files::{read_text, write_private};
+use crate::files::read_text;
 use crate::names::NodeName;
 use anyhow::Context;
 use kms_client::{EncryptionContext, KmsClient, KmsSettings};
@@ -13,29 +13,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-const SECTION: &str = "[stand_in]";
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(50);
 /// How many further messages a report waits for.
 const MESSAGES_PER_REPORT: u64 = 10;
-
-/// Lets the first two regions of a new cluster stand in for each other. Call it before the nodes start.
-///
-/// # Errors
-/// If a configuration cannot be read or written.
-pub fn enable_stand_in(cluster: &Cluster) -> anyhow::Result<()> {
-    let Some(regions) = cluster.regions().get(..2) else {
-        return Ok(());
-    };
-    for node in regions.iter().flat_map(|region| cluster.nodes_of(region)) {
-        let path = cluster.node(&node).config();
-        let text = format!(
-            "{}\n{SECTION}\nregions = {regions:?}\nforward_plaintexts = true\n",
-            read_text(&path)?
-        );
-        write_private(&path, text.as_bytes())?;
-    }
-    Ok(())
-}
 
 /// Whether the nodes of `region` are configured to stand in. Those of an earlier release's cluster are not.
 pub(super) fn has_stand_in(cluster: &Cluster, region: &str) -> anyhow::Result<bool> {
@@ -44,7 +24,7 @@ pub(super) fn has_stand_in(cluster: &Cluster, region: &str) -> anyhow::Result<bo
         .into_iter()
         .next()
         .context("the region has no node")?;
-    Ok(read_text(&cluster.node(&node).config())?.contains(SECTION))
+    Ok(read_text(&cluster.node(&node).config())?.contains("[stand_in]"))
 }
 
 #[derive(Clone, Default)]

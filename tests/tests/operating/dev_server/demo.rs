@@ -22,15 +22,12 @@ async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
 #[ignore = "long tier"]
 async fn demo_fails_over_and_back_and_can_be_repeated() -> anyhow::Result<()> {
     let cluster = TestCluster::make("demo", &THREE_REGIONS, 1, |_| ()).await?;
-    demo::enable_stand_in(&cluster)?;
+    demo::configure(&cluster)?;
     cluster.bring_up().await?;
     cluster.create_aws_profiles().await?;
-    for _ in 0..2 {
+    for commands in [0, 2] {
         let output = run_demo(&cluster).await?;
-        assert!(
-            output.contains("disaster promote") && output.contains("disaster give-back"),
-            "{output}"
-        );
+        assert_eq!(output.matches("recover --yes").count(), commands, "{output}");
         let served_by: Vec<_> = output
             .lines()
             .filter_map(|line| Some(line.split_once("none failed. Now served by ")?.1))
