@@ -1,6 +1,7 @@
 // The key pages for a user without a mouse, for a user with few permissions, and with hostile text.
 
 import assert from "node:assert/strict";
+import { policy } from "./harness/aws.js";
 import { HOSTILE, scenario, see, settled } from "./harness.js";
 import {
   addPair,
@@ -237,6 +238,34 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await submit(page, "Save policy");
     await row(page, "kms:DescribeKey").waitFor();
     await assert.rejects(aws.kms("GetKeyPolicy", { KeyId }), /AccessDenied/);
+  });
+
+  await step("lists every caller of a key, with its operations", async () => {
+    const KeyId = await createKey(aws);
+    const rights = policy({ Effect: "Allow", Action: "kms:*", Resource: "*" });
+    const use = async (name) => {
+      const credentials = await aws.createUser(name, rights);
+      await aws.kms("Encrypt", { KeyId, Plaintext: "aGk=" }, { credentials });
+      return aws.kms("Encrypt", { KeyId, Plaintext: "aGk=" }, { credentials });
+    };
+    const [{ CiphertextBlob }] = await Promise.all(Array.from({ length: 12 }, (_, n) => use(`writer-${n}`)));
+    await aws.kms(
+      "Decrypt",
+      { CiphertextBlob },
+      { credentials: await aws.createUser("only-reader", rights) },
+    );
+    await visit(page, `#/keys/${KeyId}/usage`);
+    // The key's creator is a caller too.
+    await see(card(page, "Callers"), "14 callers");
+    await see(row(card(page, "Callers"), "only-reader"), "Decrypt");
+    await see(card(page, "Latest calls"), "The newest 8 of 26 records");
+    await check(page, "usage-callers");
+
+    await Promise.all(Array.from({ length: 13 }, (_, n) => use(`late-writer-${n}`)));
+    await openTab(page, "Usage");
+    await see(card(page, "Callers"), "27 callers");
+    await button(card(page, "Callers"), "Next").click();
+    await see(row(card(page, "Callers"), "only-reader"), "Decrypt");
   });
 
   await step("formats and compares policies without changing their values", async () => {

@@ -5,14 +5,15 @@
 /** @import { Tab } from "../key.js" */
 import { callerOf, callsOf, recordsTable } from "../../../shared/audit.js";
 import { fill, h, refill } from "../../../shared/dom.js";
-import { formatTime } from "../../../shared/format.js";
+import { count, formatTime } from "../../../shared/format.js";
 import { select } from "../../../shared/forms.js";
 import { href } from "../../../shared/router.js";
-import { table } from "../../../shared/table.js";
+import { pagedTable } from "../../../shared/table.js";
 import { button, card, command, empty, facts, linkButton, load, notice } from "../../../shared/ui.js";
 import { awsCommand, lookupEvents, session } from "../../api.js";
 import { RECORD_LINKS } from "../../audit/links.js";
 import { serverNow } from "../../clock.js";
+import { PAGE_ROWS } from "../calls.js";
 import { CRYPTOGRAPHIC_OPERATIONS } from "../model.js";
 import { lastUse } from "../parts.js";
 import { usageChart } from "./usage-chart.js";
@@ -20,7 +21,7 @@ import { usageChart } from "./usage-chart.js";
 /** LookupEvents returns 50 records at a time, so a busy key's records are read in batches of this many calls. */
 const BATCH_CALLS = 10;
 const RECORDS_MAX = 5000;
-const TOP_ROWS = 8;
+const LATEST_ROWS = 8;
 
 const RANGES = [
   { label: "Last hour", hours: 1, bars: 60 },
@@ -38,30 +39,51 @@ function isNotable({ eventName, errorCode, readOnly }) {
   return CRYPTOGRAPHIC_OPERATIONS.has(eventName) || errorCode !== undefined || !readOnly;
 }
 
+/** @param {AuditRecord} record */
+function operationOf(record) {
+  return record.eventName;
+}
+
 /**
- * Counts the records by one property, and lists the most frequent values.
+ * Counts the records by one property, and lists every value, the most frequent first.
  * @param {string} label
  * @param {AuditRecord[]} records
  * @param {(record: AuditRecord) => string} property
+ * @param {(record: AuditRecord) => string} [detail] Its distinct values are shown below each name.
  */
-function topTable(label, records, property) {
-  /** @type {Map<string, { name: string, calls: number, failed: number }>} */
+function countsTable(label, records, property, detail) {
+  /** @type {Map<string, { name: string, calls: number, failed: number, details: Set<string> }>} */
   const counts = new Map();
   for (const record of records) {
     const name = property(record) || "Unknown";
-    const row = counts.get(name) ?? { name, calls: 0, failed: 0 };
+    const row = counts.get(name) ?? { name, calls: 0, failed: 0, details: new Set() };
     row.calls += callsOf(record);
     if (record.errorCode) row.failed += callsOf(record);
+    if (detail) row.details.add(detail(record));
     counts.set(name, row);
   }
-  return table({
+  const rows = [...counts.values()].sort((a, b) => b.calls - a.calls);
+  return pagedTable({
     label: `Calls by ${label.toLowerCase()}`,
-    rows: [...counts.values()].sort((a, b) => b.calls - a.calls).slice(0, TOP_ROWS),
     columns: [
-      { label, cell: (row) => h("span", { class: "break" }, row.name) },
+      {
+        label,
+        cell: (row) => [
+          h("span", { class: "break" }, row.name),
+          detail && h("div", { class: "muted small break" }, [...row.details].sort().join(", ")),
+        ],
+      },
       { label: "Calls", cell: (row) => row.calls, class: "number" },
       { label: "Failed", cell: (row) => row.failed, class: "number" },
     ],
+    fetchPage: async (marker) => {
+      const end = Number(marker ?? 0) + PAGE_ROWS;
+      return {
+        rows: rows.slice(end - PAGE_ROWS, end),
+        next: end < rows.length ? String(end) : undefined,
+        total: count(rows.length, label.toLowerCase()),
+      };
+    },
   });
 }
 
@@ -123,13 +145,19 @@ async function activity(key, { hours, bars }, details) {
         h(
           "div",
           { class: "columns" },
-          card({ title: "Callers", flush: true }, topTable("Caller", notable, callerOf)),
-          card(
-            { title: "Operations", flush: true },
-            topTable("Operation", notable, (record) => record.eventName),
-          ),
+          card({ title: "Callers", flush: true }, countsTable("Caller", notable, callerOf, operationOf)),
+          card({ title: "Operations", flush: true }, countsTable("Operation", notable, operationOf)),
         ),
-        card({ title: "Latest calls", flush: true }, recordsTable(notable.slice(0, TOP_ROWS), RECORD_LINKS)),
+        card(
+          {
+            title: "Latest calls",
+            description:
+              notable.length > LATEST_ROWS &&
+              `The newest ${LATEST_ROWS} of ${count(notable.length, "record")}`,
+            flush: true,
+          },
+          recordsTable(notable.slice(0, LATEST_ROWS), RECORD_LINKS),
+        ),
       ],
     );
   }
