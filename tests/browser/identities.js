@@ -69,6 +69,18 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await check(page, "iam-user");
   });
 
+  await step("warns that sessions outlive their access key", async () => {
+    for (const label of ["Deactivate", "Delete"]) {
+      await press(button(card(page, "Access keys"), label));
+      await see(dialog(page), "stay valid for up to 36 hours");
+      await see(dialog(page), `kmsctl blocks add ${credentials.accessKeyId}`);
+      await submitByKeyboard(page, "Cancel");
+    }
+    await press(button(page, "Delete user"));
+    await see(dialog(page), `kmsctl blocks add ${admin.replace(/[^/]+$/, "zoe")}`);
+    await submitByKeyboard(page, "Cancel");
+  });
+
   await step("changes a user's access", async () => {
     await act("Deactivate", {}, "Deactivate access key");
     await assert.rejects(asUser("ListKeys"), /UnrecognizedClient/);

@@ -110,6 +110,7 @@ await scenario(async (tools) => {
     await page.getByRole("link", { name: input.cluster.account }).click();
     const disable = page.getByRole("button", { name: `Disable ${user.accessKeyId}` });
     await disable.waitFor();
+    await see(page, "stay valid for up to 36 hours after you disable it");
     await check(page, "operator-access-keys");
     await tabTo(page, disable);
     await page.keyboard.press("Enter");

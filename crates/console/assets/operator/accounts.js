@@ -218,8 +218,10 @@ function accessKeysCard(region, account, onFilter) {
     event.preventDefault();
     onFilter(id.value);
   };
+  const description =
+    "Sessions that were started with an access key stay valid for up to 36 hours after you disable it. Block it to end them.";
   return card(
-    { flush: true },
+    { description, flush: true },
     h(
       "form",
       { class: "toolbar", onsubmit },

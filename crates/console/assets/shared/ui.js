@@ -3,8 +3,9 @@
 /** @import { Child } from "./dom.js" */
 /** @import { Time } from "./format.js" */
 import { h, uniqueId } from "./dom.js";
-import { ago, formatTime, toDate } from "./format.js";
+import { ago, formatTime, shellQuote, toDate } from "./format.js";
 import { icon } from "./icons.js";
+import { notice } from "./ui/states.js";
 
 export { button, linkButton, menu } from "./ui/buttons.js";
 export { codeBlock, command, copyable, copyButton, download, jsonBlock } from "./ui/code.js";
@@ -85,6 +86,20 @@ export function facts(entries) {
 /** The placeholder for an absent value. */
 export function dash() {
   return h("span", { class: "muted" }, "–");
+}
+
+/**
+ * Warns that revoking a credential does not end the sessions that it has started.
+ * @param {string} text Says which sessions continue, and for how long.
+ * @param {string} identity The access key ID or ARN whose block ends them.
+ */
+export function sessionsNotice(text, identity) {
+  const block = h("code", { class: "break" }, `kmsctl blocks add ${shellQuote(identity)} --reason REASON`);
+  return notice(
+    "warning",
+    "Existing sessions continue",
+    h("p", {}, `${text} To end them now, an operator must run `, block, "."),
+  );
 }
 
 /**

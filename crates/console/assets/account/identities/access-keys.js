@@ -3,7 +3,7 @@
 import { formDialog, infoDialog } from "../../shared/dialog.js";
 import { h } from "../../shared/dom.js";
 import { shellQuote } from "../../shared/format.js";
-import { codeBlock, command, notice } from "../../shared/ui.js";
+import { codeBlock, command, notice, sessionsNotice } from "../../shared/ui.js";
 import { session, xmlText } from "../api.js";
 import { changeSender, confirmChange, iamCall } from "../keys/calls.js";
 
@@ -62,6 +62,10 @@ export async function createAccessKey(UserName) {
 function consequences({ AccessKeyId }) {
   return [
     h("p", {}, `Calls that are signed with ${AccessKeyId} will fail.`),
+    sessionsNotice(
+      "Sessions that were started with this access key stay valid for up to 36 hours.",
+      AccessKeyId,
+    ),
     AccessKeyId === session().userAccessKeyId &&
       notice("warning", "You signed in with this access key", "You will need another one to continue."),
   ];

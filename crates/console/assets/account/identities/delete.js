@@ -1,12 +1,13 @@
 // Deletes an identity or a policy, after removing what IAM requires to be removed first.
 
+/** @import { Child } from "../../shared/dom.js" */
 /** @import { Call } from "../keys/calls.js" */
 /** @import { Step } from "../keys/plan.js" */
 /** @import { Identity } from "./principals.js" */
 import { formDialog, infoDialog } from "../../shared/dialog.js";
 import { h } from "../../shared/dom.js";
 import { refresh } from "../../shared/router.js";
-import { toast } from "../../shared/ui.js";
+import { sessionsNotice, toast } from "../../shared/ui.js";
 import { xmlText } from "../api.js";
 import { commandsOf, hasCode, iamCall } from "../keys/calls.js";
 import { Plan } from "../keys/plan.js";
@@ -32,8 +33,9 @@ function removal(label, call) {
  * @param {string} name
  * @param {Step[]} preparations
  * @param {Call} deletion
+ * @param {...Child} warnings
  */
-async function confirmDeletion(noun, name, preparations, deletion) {
+async function confirmDeletion(noun, name, preparations, deletion, ...warnings) {
   const last = removal(`Delete the ${noun} ${name}`, deletion);
   const plan = new Plan(() => [...preparations, last]);
   plan.render();
@@ -47,6 +49,7 @@ async function confirmDeletion(noun, name, preparations, deletion) {
   const deleted = await formDialog(
     { title, submit: title, danger: true, typeToConfirm: name, onSubmit },
     h("p", {}, "These steps apply in every region, and cannot be undone."),
+    warnings,
     plan.element,
     commandsOf(() => plan.remaining()),
   );
@@ -61,8 +64,11 @@ async function refuse(reason) {
   return false;
 }
 
-/** @param {Identity} identity */
-export async function deleteIdentity(identity) {
+/**
+ * @param {Identity} identity
+ * @param {string} arn
+ */
+export async function deleteIdentity(identity, arn) {
   const { kind, name } = identity;
   if (isSignedIn(identity))
     return refuse(`You are signed in as ${name}. Sign in as another administrator first.`);
@@ -97,7 +103,14 @@ export async function deleteIdentity(identity) {
         ),
       ),
   ];
-  return confirmDeletion(kind.toLowerCase(), name, preparations, iamCall(`Delete${kind}`, owner));
+  const sessions = `If ${name} has assumed a role, that session stays valid for up to 12 hours, unless you block ${name} before the deletion.`;
+  return confirmDeletion(
+    kind.toLowerCase(),
+    name,
+    preparations,
+    iamCall(`Delete${kind}`, owner),
+    kind !== "Group" && sessionsNotice(sessions, arn),
+  );
 }
 
 /** @param {string} PolicyArn */

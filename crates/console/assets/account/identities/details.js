@@ -101,7 +101,9 @@ export async function identityPage({ params: { kind: given, name = "" } }) {
     : { attribute: "Username", value: name };
   const actions = [
     kind !== "Group" && linkButton("View events", href(["audit"], search), { icon: "activity" }),
-    deleteButton(`Delete ${kind.toLowerCase()}`, segment, () => deleteIdentity(identity)),
+    deleteButton(`Delete ${kind.toLowerCase()}`, segment, () =>
+      deleteIdentity(identity, xmlText(own, "Arn")),
+    ),
   ];
   const trust = documentAt(own, "AssumeRolePolicyDocument");
   return page(

@@ -126,6 +126,11 @@ export function editTrustPolicy(RoleName, stored) {
   return confirmChange(
     { ...SAVE, title: "Edit trust policy" },
     () => [iamCall("UpdateAssumeRolePolicy", { RoleName, PolicyDocument: editor.value() })],
+    h(
+      "p",
+      {},
+      "A caller whom you remove keeps its sessions of this role for up to 12 hours, unless an operator blocks it.",
+    ),
     editor.element,
   );
 }
