@@ -1,6 +1,7 @@
 // What the scenarios for the key pages do again and again.
 
 import assert from "node:assert/strict";
+import { publicEncrypt } from "node:crypto";
 import { settled, storedText, tabTo } from "./harness.js";
 
 /** Finds a button by its whole name, in a page or a part of one. */
@@ -124,6 +125,24 @@ export async function createKey(aws, input = {}, alias = undefined) {
   const { KeyId } = created.KeyMetadata;
   if (alias) await aws.kms("CreateAlias", { AliasName: `alias/${alias}`, TargetKeyId: KeyId });
   return KeyId;
+}
+
+/** Imports symmetric material through the API, and returns its id. */
+export async function importMaterial(aws, KeyId, material, options = {}) {
+  const wrapping = { WrappingAlgorithm: "RSAES_OAEP_SHA_256", WrappingKeySpec: "RSA_2048" };
+  const { ImportToken, PublicKey } = await eventually(
+    () => aws.kms("GetParametersForImport", { KeyId, ...wrapping }),
+    Boolean,
+  );
+  const key = { key: Buffer.from(PublicKey, "base64"), format: "der", type: "spki", oaepHash: "sha256" };
+  const imported = await aws.kms("ImportKeyMaterial", {
+    KeyId,
+    ImportToken,
+    EncryptedKeyMaterial: publicEncrypt(key, material).toString("base64"),
+    ExpirationModel: options.ValidTo ? "KEY_MATERIAL_EXPIRES" : "KEY_MATERIAL_DOES_NOT_EXPIRE",
+    ...options,
+  });
+  return imported.KeyMaterialId;
 }
 
 /** Reaches a control by keyboard, and presses a key on it. */

@@ -2,6 +2,7 @@
 // the load balancer in front of that region's console.
 
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { policy } from "./harness/aws.js";
 import { go, openConsole } from "./harness/terminal.js";
 import { enterCredentials, scenario, see } from "./harness.js";
@@ -9,8 +10,10 @@ import {
   button,
   card,
   control,
+  createKey,
   dialog,
   eventually,
+  importMaterial,
   keyAction,
   openTab,
   row,
@@ -29,6 +32,7 @@ await scenario(async (tools) => {
   const figure = (label) => operator.locator(".figures > div").filter({ hasText: label });
   let terminal;
   let id;
+  let imported;
 
   async function openOriginStep(where) {
     await visit(where, "#/keys/create");
@@ -49,6 +53,8 @@ await scenario(async (tools) => {
     await visit(page, "#/keys");
 
     await ask("protect");
+    imported = await createKey(aws, { Origin: "EXTERNAL" });
+    await importMaterial(aws, imported, randomBytes(32));
     await openOriginStep(page);
     const radio = (name) => page.getByRole("radio", { name });
     assert.ok(await radio("Ordinary key").isChecked());
@@ -148,6 +154,17 @@ await scenario(async (tools) => {
     await see(page, "This key is disabled");
   });
 
+  await step("an imported key, which the stand-in cannot describe, is found and disabled", async () => {
+    await visit(page, `#/keys?search=${imported}`);
+    await page.getByRole("link", { name: imported }).click();
+    await see(page, `${STAND_IN} cannot describe this key`);
+    await check(page, "stand-in-imported-key");
+    await button(page, "Disable key").click();
+    await button(dialog(page), "Disable key").click();
+    await see(page, "The key is disabled.");
+    await visit(page, `#/keys/${id}/try`);
+  });
+
   await step("the overview names the stand-in, and urges no failover", async () => {
     await see(operator, `${OWNER} is down, and ${STAND_IN} serves its callers`);
     await operator.getByRole("img", { name: /No contact.*No contact/ }).waitFor();
@@ -198,6 +215,7 @@ await scenario(async (tools) => {
     await page.getByText(BANNER).waitFor({ state: "detached" });
     await visit(page, "#/keys");
     await see(row(page, "orders"), "Enabled");
+    await see(row(page, imported), "Disabled");
   });
 
   await step("a lost witness needs no failover", async () => {

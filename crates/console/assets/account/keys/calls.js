@@ -6,6 +6,7 @@ import { formDialog } from "../../shared/dialog.js";
 import { ApiError } from "../../shared/errors.js";
 import { command, toast } from "../../shared/ui.js";
 import { awsCommand, iam, kms, session } from "../api.js";
+import { config } from "../config.js";
 import { isKeyId, parseArn, SYMMETRIC } from "./model.js";
 
 /** The rows on one page of a list. */
@@ -110,6 +111,14 @@ export function hasCode(error, code) {
 }
 
 /**
+ * Whether a stand-in could not serve a call in place of this region.
+ * @param {unknown} error
+ */
+export function isUnserved(error) {
+  return Boolean(config.standIn) && hasCode(error, "DependencyTimeoutException");
+}
+
+/**
  * The result of a call whose failure must not fail the page.
  * @template T
  * @typedef {{ value: T, error?: undefined } | { value?: undefined, error: Error }} Outcome
@@ -164,6 +173,7 @@ export async function policyOf(KeyId, region) {
 
 /**
  * The key that a page is about. A caller who may not describe a key can still have other permissions on it.
+ * A stand-in can disable a protected key with imported material, but cannot describe it.
  * @typedef {object} Key
  * @property {string} id
  * @property {string} arn
@@ -185,14 +195,17 @@ export async function loadKey(reference, signal) {
   const { value: metadata, error } = await settle(describeKey(reference, { signal }));
   const { region, account } = session();
   const named = parseArn(metadata?.Arn ?? reference) ?? { account, name: reference };
-  if (error && !(error instanceof ApiError && error.denied && isKeyId(named.name))) throw error;
+  const mayExist = isUnserved(error) || (error instanceof ApiError && error.denied);
+  if (error && !(mayExist && isKeyId(named.name))) throw error;
   const arn = `arn:aws:kms:${region}:${named.account}:key/${named.name}`;
   const isOwn = named.account === account;
+  // Listing the aliases would only wait for the same timeout.
+  const aliases = () => (error && isUnserved(error) ? { error } : settle(aliasesOf(named.name, { signal })));
   return {
     id: named.name,
     arn,
     KeyId: isOwn ? named.name : arn,
-    aliases: isOwn ? await settle(aliasesOf(named.name, { signal })) : { value: [] },
+    aliases: isOwn ? await aliases() : { value: [] },
     metadata,
     error,
     kind: metadata ?? { KeySpec: SYMMETRIC, KeyUsage: "ENCRYPT_DECRYPT" },

@@ -23,7 +23,8 @@ import {
   time,
 } from "../../shared/ui.js";
 import { session } from "../api.js";
-import { call, confirmChange, hasCode, loadKey, settle } from "./calls.js";
+import { config } from "../config.js";
+import { call, confirmChange, hasCode, isUnserved, loadKey, settle } from "./calls.js";
 import {
   hasPublicKey,
   isPendingDeletion,
@@ -106,6 +107,7 @@ export async function keyPage({ params, query, signal }) {
         !key.readOnly && actionsMenu(key),
       ],
     },
+    isUnserved(key.error) && undescribedNotice(key),
     metadata && stateNotice(key, metadata),
     metadata && lossWarning(key, metadata),
     card(
@@ -156,7 +158,7 @@ function actionsMenu(key) {
   /** @param {string[]} states */
   const isIn = (...states) => !metadata || states.includes(metadata.KeyState);
   const deleting = metadata !== undefined && isPendingDeletion(metadata);
-  const imported = metadata?.Origin === "EXTERNAL";
+  const imported = !metadata || metadata.Origin === "EXTERNAL";
   return menu("Key actions", [
     isIn("Disabled", "Unavailable") && { label: "Enable", action: thenRefresh(enableKey, key) },
     isIn("Enabled", "Unavailable") && { label: "Disable", action: thenRefresh(disableKey, key) },
@@ -167,7 +169,7 @@ function actionsMenu(key) {
         action: () => navigate(href(["keys", key.KeyId, "import"])),
       },
     imported &&
-      !isIn("PendingImport") && {
+      metadata?.KeyState !== "PendingImport" && {
         label: "Delete key material",
         danger: true,
         action: thenRefresh(deleteMaterial, key),
@@ -188,6 +190,22 @@ function editDescription(key) {
     { title: "Edit description", submit: "Save", done: "The description was saved." },
     () => [call("UpdateKeyDescription", { KeyId: key.KeyId, Description: text.value })],
     field("Description", text, { hint: "Audit records contain the description, so put no secrets in it." }),
+  );
+}
+
+/** @param {Key} key */
+function undescribedNotice(key) {
+  const text =
+    "Its state is unknown. If it is a protected key with imported material, you can still disable it or delete that material.";
+  return notice(
+    "warning",
+    `${config.standIn} cannot describe this key`,
+    h(
+      "div",
+      { class: "row spread" },
+      h("span", {}, text),
+      button("Disable key", thenRefresh(disableKey, key)),
+    ),
   );
 }
 

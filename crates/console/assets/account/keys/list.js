@@ -17,7 +17,7 @@ import { pagedTable } from "../../shared/table.js";
 import { button, card, command, empty, errorView, linkButton, page, time } from "../../shared/ui.js";
 import { awsCommand, kms, session } from "../api.js";
 import { config } from "../config.js";
-import { describeKey, hasCode, PAGE_ROWS, settle } from "./calls.js";
+import { describeKey, isUnserved, PAGE_ROWS, settle } from "./calls.js";
 import {
   aliasTitle,
   fullAlias,
@@ -147,7 +147,9 @@ async function exactMatch({ Text, KeyManager, ...filters }, signal) {
   const aliases = isKeyId(Text) ? [] : [fullAlias(Text)];
   // Describing a service's alias would create its key.
   if (aliases[0]?.startsWith(SERVICE_ALIAS_PREFIX)) return undefined;
-  const { value } = await settle(describeKey(aliases[0] ?? Text, { signal }));
+  const { value, error } = await settle(describeKey(aliases[0] ?? Text, { signal }));
+  // The key's page still offers what a stand-in can do without describing the key.
+  if (error && isUnserved(error) && isKeyId(Text)) return { id: Text, aliases, metadata: { error } };
   return value && value.KeyManager === KeyManager
     ? { id: value.KeyId, aliases, metadata: { value } }
     : undefined;
@@ -172,9 +174,9 @@ function keysTable({ label, search, order, nothing, signal, onFetch }) {
       fill(notes, "Only the key with exactly this alias or ID is shown.");
       return { rows: [exact] };
     }
-    if (config.standIn && hasCode(error, "DependencyTimeoutException")) {
+    if (isUnserved(error)) {
       const advice = search.Text
-        ? `${config.standIn} found no key that it can serve to you under exactly this alias or ID.`
+        ? `${config.standIn} found no key that it can serve to you under exactly this alias. If the key has imported material, search for its key ID or ARN.`
         : "To open a customer managed key, search for its whole alias, key ID or ARN.";
       throw new ApiError("KeyListUnavailable", `Only ${config.region} can list its keys. ${advice}`);
     }
