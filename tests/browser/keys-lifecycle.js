@@ -327,4 +327,20 @@ await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws }) =
     assert.equal(await cells.nth(2).textContent(), "alias/orders");
     await check(page, "regions-down");
   });
+
+  await step("shows the new state when only this region's copy could be changed", async () => {
+    await openTab(page, "Tags");
+    for (const verb of ["Disable", "Enable"]) {
+      await keyAction(page, verb);
+      await dialog(page).getByRole("checkbox", { name: EU }).check();
+      await button(dialog(page), `${verb} key`).click();
+      const progress = `Done: ${verb} the key in ${US}. Not done: ${verb} the key in ${EU}.`;
+      await see(dialog(page), progress);
+      await see(page.locator(".page-title"), `${verb}d`);
+      await check(page, "state-partly-changed");
+      await submit(page, "Cancel");
+      await see(page.locator(".toasts"), progress);
+      assert.equal((await describe(id)).KeyState, `${verb}d`);
+    }
+  });
 });

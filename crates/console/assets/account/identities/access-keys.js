@@ -1,11 +1,12 @@
 // Creates, deactivates and deletes access keys. A new secret exists only in the elements that show it.
 
-import { formDialog, infoDialog } from "../../shared/dialog.js";
+/** @import { Send } from "../keys/calls.js" */
+import { infoDialog } from "../../shared/dialog.js";
 import { h } from "../../shared/dom.js";
 import { shellQuote } from "../../shared/format.js";
 import { codeBlock, command, notice, sessionsNotice } from "../../shared/ui.js";
 import { session, xmlText } from "../api.js";
-import { changeSender, confirmChange, iamCall } from "../keys/calls.js";
+import { changeDialog, confirmChange, iamCall } from "../keys/calls.js";
 
 /** @typedef {{ UserName: string, AccessKeyId: string }} AccessKey */
 
@@ -42,14 +43,14 @@ export function settingsView(created, more = {}) {
 
 /** @param {string} UserName */
 export async function createAccessKey(UserName) {
-  const send = changeSender();
   const create = iamCall("CreateAccessKey", { UserName });
   /** @type {Element | undefined} */
   let created;
-  const onSubmit = async () => {
+  /** @param {Send} send */
+  const onSubmit = async (send) => {
     created = await send(create);
   };
-  const succeeded = await formDialog(
+  const succeeded = await changeDialog(
     { title: "Create access key", submit: "Create access key", onSubmit },
     h("p", { class: "break" }, `Anyone who has the access key can act as ${UserName}. A user can have two.`),
     command(create.command),

@@ -3,8 +3,10 @@
 /** @import { KeyMetadata, Operations, Tag } from "../../../types/kms.js" */
 /** @import { Child } from "../../shared/dom.js" */
 import { formDialog } from "../../shared/dialog.js";
+import { fill, h } from "../../shared/dom.js";
 import { ApiError } from "../../shared/errors.js";
-import { command, toast } from "../../shared/ui.js";
+import { refresh } from "../../shared/router.js";
+import { command, notice, toast } from "../../shared/ui.js";
 import { awsCommand, iam, kms, session } from "../api.js";
 import { config } from "../config.js";
 import { isKeyId, parseArn, SYMMETRIC } from "./model.js";
@@ -72,21 +74,89 @@ export function changeSender() {
   };
 }
 
+/** @typedef {ReturnType<typeof changeSender>} Send */
+
+/**
+ * Like `formDialog`, but `onSubmit` gets a function that sends its changes. If it fails after a change was or may
+ * have been applied, the page behind the dialog is built again, so that it does not show the earlier state.
+ * @param {Omit<Parameters<typeof formDialog>[0], "onSubmit"> &
+ *   { onSubmit: (send: Send) => unknown }} options
+ * @param {...Child} children
+ */
+export async function changeDialog({ onSubmit, ...options }, ...children) {
+  const address = location.hash;
+  const sender = changeSender();
+  let hasChanged = false;
+  let isRebuilt = false;
+  /** @type {Send} */
+  const send = async (change) => {
+    const result = await sender(change);
+    hasChanged = true;
+    return result;
+  };
+  const submit = async () => {
+    try {
+      await onSubmit(send);
+    } catch (error) {
+      const hasNoVerdict = error instanceof ApiError && (error.status ?? 500) >= 500;
+      if ((hasChanged || hasNoVerdict) && location.hash === address) {
+        isRebuilt = true;
+        void refresh();
+      }
+      throw error;
+    }
+  };
+  const succeeded = await formDialog({ ...options, onSubmit: submit }, ...children);
+  // The caller can reload only the parts of the page that it built, and those have been replaced.
+  if (isRebuilt && location.hash === address) {
+    document.querySelector("h1")?.focus({ preventScroll: true });
+    if (succeeded) void refresh();
+  }
+  return succeeded;
+}
+
+/**
+ * Describes a task that stopped halfway.
+ * @param {{ label?: string, command: string }[]} done
+ * @param {{ label?: string, command: string }[]} rest
+ */
+export function progressText(done, rest) {
+  /** @type {(steps: typeof done) => string} */
+  const list = (steps) => steps.map((step) => step.label ?? step.command).join("; ") || "nothing";
+  return `Done: ${list(done)}. Not done: ${list(rest)}.`;
+}
+
 /**
  * Opens a dialog that sends calls in order. Resolves to whether they all succeeded.
  * @param {{ title: string, submit: string, done: string, danger?: boolean, wide?: boolean,
  *   typeToConfirm?: string, validate?: () => void }} options `validate` throws to reject the form.
- * @param {() => Call[]} calls Builds the calls from the dialog's current values.
+ * @param {() => (Call & { label?: string })[]} calls Builds the calls from the dialog's current values. If there
+ *   can be several, each needs a label.
  * @param {...Child} children
  */
 export async function confirmChange({ done, validate, ...options }, calls, ...children) {
-  const send = changeSender();
-  const onSubmit = async () => {
+  const progress = h("div", { role: "status", hidden: true });
+  let partial = "";
+  /** @param {Send} send */
+  const onSubmit = async (send) => {
     validate?.();
-    for (const each of calls()) await send(each);
+    const all = calls();
+    for (const [index, each] of all.entries()) {
+      try {
+        await send(each);
+      } catch (error) {
+        if (index > 0) {
+          partial = progressText(all.slice(0, index), all.slice(index));
+          fill(progress, notice("warning", "Only a part of the change was made", h("p", {}, partial)));
+          progress.hidden = false;
+        }
+        throw error;
+      }
+    }
   };
-  const changed = await formDialog({ ...options, onSubmit }, ...children, commandsOf(calls));
+  const changed = await changeDialog({ ...options, onSubmit }, ...children, progress, commandsOf(calls));
   if (changed) toast(done);
+  else if (partial) toast(partial, "danger");
   return changed;
 }
 

@@ -20,16 +20,27 @@ function about(before, key, after) {
   return h("p", {}, before, h("strong", { class: "break" }, nameOf(key)), after);
 }
 
+/**
+ * @param {"Enable" | "Disable"} verb
+ * @param {Key} key
+ * @param {string} [region] The region of another copy.
+ */
+function stateCall(verb, key, region) {
+  const KeyId = region ? keyIn(key, region) : key.KeyId;
+  return {
+    label: `${verb} the key in ${region ?? session().region}`,
+    ...call(`${verb}Key`, { KeyId }, region),
+  };
+}
+
 /** @param {Key} key */
 export function enableKey(key) {
   const others = otherCopies(key, "Also enable the key in");
   return confirmChange(
     { title: "Enable key", submit: "Enable key", done: "The key is enabled." },
     () => [
-      call("EnableKey", { KeyId: key.KeyId }),
-      ...others
-        .chosen()
-        .map((region) => unlessLinked(key, call("EnableKey", { KeyId: keyIn(key, region) }, region))),
+      stateCall("Enable", key),
+      ...others.chosen().map((region) => unlessLinked(key, stateCall("Enable", key, region))),
     ],
     about("Callers with permission can use ", key, " again at once."),
     others.boxes,
@@ -42,10 +53,7 @@ export function disableKey(key) {
   const others = otherCopies(key, "Also disable the key in");
   return confirmChange(
     { title: "Disable key", submit: "Disable key", done: "The key is disabled.", danger: true },
-    () => [
-      call("DisableKey", { KeyId: key.KeyId }),
-      ...others.chosen().map((other) => call("DisableKey", { KeyId: keyIn(key, other) }, other)),
-    ],
+    () => [stateCall("Disable", key), ...others.chosen().map((other) => stateCall("Disable", key, other))],
     about("Cryptographic operations with ", key, ` fail in ${regions} until you enable it again.`),
     config.standIn &&
       notice("warning", undefined, `Enabling the key again needs ${config.region} or a failover.`),

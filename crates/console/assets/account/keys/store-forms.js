@@ -1,12 +1,12 @@
 // The dialogs that create and edit custom key stores.
 
 /** @import { CustomKeyStoresListEntry } from "../../../types/kms.js" */
-import { formDialog } from "../../shared/dialog.js";
+/** @import { Send } from "./calls.js" */
 import { h } from "../../shared/dom.js";
 import { choices, field, input, textarea } from "../../shared/forms.js";
 import { href, navigate, refresh } from "../../shared/router.js";
 import { toast } from "../../shared/ui.js";
-import { call, commandsOf } from "./calls.js";
+import { call, changeDialog, commandsOf } from "./calls.js";
 import { formPart, showPart } from "./parts.js";
 
 /**
@@ -96,10 +96,11 @@ export async function createStore() {
           }),
     });
   let id = "";
-  const onSubmit = async () => {
-    id = (await create(form.anchor.value).send()).CustomKeyStoreId;
+  /** @param {Send} send */
+  const onSubmit = async (send) => {
+    id = (await send(create(form.anchor.value))).CustomKeyStoreId;
   };
-  const created = await formDialog(
+  const created = await changeDialog(
     { title: "Create custom key store", submit: "Create key store", wide: true, onSubmit },
     type,
     field("Name", form.name),
@@ -131,13 +132,14 @@ export async function editStore(store) {
         ? { AccessKeyId: form.accessKey.value.trim(), RawSecretAccessKey: form.secretKey.value }
         : undefined,
     });
-  const onSubmit = async () => {
+  /** @param {Send} send */
+  const onSubmit = async (send) => {
     if (changed(form.accessKey, proxy?.AccessKeyId) && !form.secretKey.value) {
       throw new Error("Enter the secret of the new access key.");
     }
-    await update().send();
+    await send(update());
   };
-  const saved = await formDialog(
+  const saved = await changeDialog(
     { title: "Edit custom key store", submit: "Save", wide: true, onSubmit },
     h(
       "p",

@@ -151,8 +151,8 @@ function editTags({ KeyId }, tags) {
       .filter((name) => !wanted.some((tag) => tag.TagKey === name));
     // Adding comes first, so that a rejected tag removes nothing.
     return [
-      ...(Tags.length > 0 ? [call("TagResource", { KeyId, Tags })] : []),
-      ...(TagKeys.length > 0 ? [call("UntagResource", { KeyId, TagKeys })] : []),
+      ...(Tags.length > 0 ? [{ label: "Set tags", ...call("TagResource", { KeyId, Tags }) }] : []),
+      ...(TagKeys.length > 0 ? [{ label: "Remove tags", ...call("UntagResource", { KeyId, TagKeys }) }] : []),
     ];
   };
   return confirmChange(
