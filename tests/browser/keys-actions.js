@@ -97,6 +97,29 @@ export function recordCalls(page) {
   return calls;
 }
 
+/** Clicks `start`, and runs `meanwhile` while the page's call of `operation` is on its way to the server. */
+export async function duringCall(operation, start, meanwhile) {
+  const page = start.page();
+  const api = (url) => url.pathname === "/";
+  const names = (request) => [
+    request.headers()["x-amz-target"]?.split(".").at(-1),
+    new URLSearchParams(request.postData()).get("Action"),
+  ];
+  let hold;
+  const held = new Promise((resolve) => {
+    hold = resolve;
+  });
+  await page.route(api, (route) => {
+    if (!hold || !names(route.request()).includes(operation)) return route.continue();
+    hold(route);
+    hold = undefined;
+  });
+  await start.click();
+  const route = await held;
+  await meanwhile();
+  await route.continue();
+}
+
 /** Asserts that no secret is in the page's address or storage, as text, in base64 or in hexadecimal. */
 export async function assertNotStored(page, ...secrets) {
   const stored = `${page.url()} ${await storedText(page)}`;

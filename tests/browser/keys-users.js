@@ -10,6 +10,7 @@ import {
   control,
   createKey,
   dialog,
+  duringCall,
   equivalentCommand,
   openTab,
   recordCalls,
@@ -266,6 +267,42 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await see(card(page, "Callers"), "27 callers");
     await button(card(page, "Callers"), "Next").click();
     await see(row(card(page, "Callers"), "only-reader"), "Decrypt");
+  });
+
+  await step("stops a canceled task, and reports what it had done", async () => {
+    const KeyId = await createKey(aws);
+    const cancel = (heading) => async () => {
+      await page.getByRole("link", { name: "Cancel" }).click();
+      await page.getByRole("heading", { name: heading }).waitFor();
+    };
+    const outcomes = { CreateUser: "Waiting", CreateAccessKey: "has been deleted again" };
+    for (const [operation, outcome] of Object.entries(outcomes)) {
+      const UserName = `canceled-in-${operation}`;
+      await visit(page, `#/keys/${KeyId}/application`);
+      await control(page, "Name of the application's user").fill(UserName);
+      await duringCall(operation, button(page, "Give access"), cancel(KeyId));
+      await see(dialog(page), outcome);
+      await see(dialog(page), UserName);
+      assert.doesNotMatch(await aws.iam("ListAccessKeys", { UserName }), /AKIA/);
+      await check(page, "application-canceled");
+      await submit(page, "Close");
+    }
+
+    await visit(page, "#/identities/users/canceled-in-CreateAccessKey");
+    await button(page, "Delete user").click();
+    await page.getByLabel(/to confirm/).fill("canceled-in-CreateAccessKey");
+    await duringCall("DeleteUserPolicy", button(dialog(page), "Delete user"), async () => {
+      await button(page, "Cancel").click();
+      await page.locator("dialog").waitFor({ state: "detached" });
+    });
+    await see(page, "Not done: Delete the user");
+    await aws.iam("GetUser", { UserName: "canceled-in-CreateAccessKey" });
+
+    await visit(page, "#/keys/create");
+    for (const title of ["Purpose", "Origin and regions", "Alias and tags", "Permissions"])
+      await button(card(page, title), "Next").click();
+    await duringCall("CreateKey", button(page, "Create key"), cancel("Customer managed keys"));
+    await see(page, "had already been created when you left");
   });
 
   await step("formats and compares policies without changing their values", async () => {

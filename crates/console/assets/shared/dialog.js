@@ -41,15 +41,18 @@ function open({ title, wide }, content) {
 
 /**
  * Shows a form until `onSubmit` succeeds or the user cancels, and returns whether it succeeded.
- * @param {Frame & { submit: Child, danger?: boolean, typeToConfirm?: string, onSubmit: () => unknown }} options
- *   With `typeToConfirm`, the user must type that text before submitting.
+ * @param {Frame & { submit: Child, danger?: boolean, typeToConfirm?: string,
+ *   onSubmit: (signal: AbortSignal) => unknown }} options
+ *   With `typeToConfirm`, the user must type that text before submitting. The signal is aborted when the dialog
+ *   closes, after which `onSubmit` must start no further change.
  * @param {...Child} children
  */
 export async function formDialog({ submit, danger, typeToConfirm, onSubmit, ...frame }, ...children) {
   /** @type {Promise<boolean> | boolean} */
   let succeeded = false;
+  const closing = new AbortController();
   const submitAndClose = async () => {
-    const attempt = (async () => onSubmit())();
+    const attempt = (async () => onSubmit(closing.signal))();
     // Closing the dialog cannot recall a request, so the result waits for it.
     succeeded = attempt.then(
       () => true,
@@ -70,6 +73,7 @@ export async function formDialog({ submit, danger, typeToConfirm, onSubmit, ...f
     form({ submit, danger, secondary, onSubmit: submitAndClose }, children, confirmation),
   );
   await closed;
+  closing.abort();
   return /** @type {Promise<boolean> | boolean} */ (succeeded);
 }
 

@@ -3,6 +3,7 @@
 /** @import { Child, Props } from "./dom.js" */
 import { fill, h, uniqueId } from "./dom.js";
 import { iconButton, whileBusy } from "./ui/buttons.js";
+import { toastError } from "./ui/states.js";
 import { button, errorView } from "./ui.js";
 
 /** Browsers may send text to a spelling service, and store it for autofill. Neither suits secrets or identifiers. */
@@ -155,6 +156,7 @@ export function pairsEditor({ legend, keyLabel, valueLabel, addLabel, pairs: ini
 
 /**
  * A form with its submit button. An error from `onSubmit` is shown above the buttons, and the input is kept.
+ * If the user has left the form by then, a toast shows the error.
  * @param {object} options
  * @param {Child} options.submit The submit button's label.
  * @param {boolean} [options.danger]
@@ -175,6 +177,8 @@ export function form({ submit, danger, onSubmit, secondary }, ...children) {
       try {
         await onSubmit();
       } catch (error) {
+        const isAborted = error instanceof DOMException && error.name === "AbortError";
+        if (!element.isConnected && !isAborted) toastError(error);
         fill(problem, errorView(error));
         problem.scrollIntoView({ block: "nearest" });
       }

@@ -40,10 +40,10 @@ async function confirmDeletion(noun, name, preparations, deletion, ...warnings) 
   const plan = new Plan(() => [...preparations, last]);
   plan.render();
   // The deletion is tried first, so that a caller who may not delete removes nothing else.
-  const onSubmit = () =>
+  const onSubmit = (/** @type {AbortSignal} */ signal) =>
     last.send().catch((error) => {
       if (!hasCode(error, "DeleteConflict")) throw error;
-      return plan.run();
+      return plan.run(signal);
     });
   const title = `Delete ${noun}`;
   const deleted = await formDialog(

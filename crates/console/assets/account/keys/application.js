@@ -2,16 +2,18 @@
 
 /** @import { Page } from "../../shared/router.js" */
 /** @import { Call, Key } from "./calls.js" */
+import { infoDialog } from "../../shared/dialog.js";
 import { fill, h } from "../../shared/dom.js";
+import { messageOf } from "../../shared/errors.js";
 import { checkbox, choices, field, form } from "../../shared/forms.js";
 import { href } from "../../shared/router.js";
-import { button, card, linkButton, load, notice, page } from "../../shared/ui.js";
-import { session } from "../api.js";
+import { button, card, errorView, linkButton, load, notice, page } from "../../shared/ui.js";
+import { session, xmlText } from "../api.js";
 import { statementIn } from "../audit/reasons.js";
 import { simulate } from "../audit/simulation.js";
 import { settingsView } from "../identities/access-keys.js";
 import { allowing, NAME_HINT, nameInput } from "../identities/edit.js";
-import { changeSender, commandsOf, iamCall, loadKey, policyOf } from "./calls.js";
+import { changeSender, commandsOf, hasCode, iamCall, loadKey, policyOf, settle } from "./calls.js";
 import { keyIn, otherRegionsOf } from "./copies.js";
 import { labelOf, useActions } from "./model.js";
 import { chips, crumbsBelow, formPart, wideFact } from "./parts.js";
@@ -96,12 +98,11 @@ export async function applicationPage({ params, signal }) {
   });
   const onSubmit = async () => {
     inputs.disabled = true;
-    try {
-      await plan.run();
-    } finally {
-      // Once the user exists, another attempt must continue with the same choices.
-      inputs.disabled = plan.remaining().length < plan.steps().length;
-    }
+    const { error } = await settle(plan.run(signal));
+    if (signal.aborted) return reportCancellation(name.value, plan, error, result);
+    // Once the user exists, another attempt must continue with the same choices.
+    inputs.disabled = plan.remaining().length < plan.steps().length;
+    if (error) throw error;
     fill(
       body,
       card(
@@ -145,6 +146,40 @@ export async function applicationPage({ params, signal }) {
       crumbs: crumbsBelow(key),
     },
     body,
+  );
+}
+
+/**
+ * Tells a user who left the page what it had created by then. An access key is deleted, because nobody has seen its
+ * secret.
+ * @param {string} UserName
+ * @param {Plan} plan
+ * @param {Error | undefined} error Why the plan stopped, unless it ran to its end.
+ * @param {Element | undefined} result The result of the latest step.
+ */
+async function reportCancellation(UserName, plan, error, result) {
+  const AccessKeyId = xmlText(result, "AccessKey/AccessKeyId");
+  const deletion = AccessKeyId
+    ? await settle(iamCall("DeleteAccessKey", { UserName, AccessKeyId }).send())
+    : undefined;
+  const outcome = deletion?.error
+    ? notice(
+        "danger",
+        `The access key ${AccessKeyId} is still active`,
+        h("p", {}, `Delete it on the user's page. The console could not: ${messageOf(deletion.error)}`),
+      )
+    : deletion && h("p", {}, `The access key ${AccessKeyId} has been deleted again.`);
+  await infoDialog(
+    { title: "Giving access was canceled" },
+    h(
+      "p",
+      { class: "break" },
+      `The steps that are done for ${UserName} stay in effect until you undo them on the user's page.`,
+    ),
+    plan.element,
+    outcome,
+    error && !hasCode(error, "Canceled") && errorView(error),
+    h("div", {}, linkButton("View the user", href(["identities", "users", UserName]))),
   );
 }
 

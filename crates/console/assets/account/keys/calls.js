@@ -80,7 +80,7 @@ export function changeSender() {
  * Like `formDialog`, but `onSubmit` gets a function that sends its changes. If it fails after a change was or may
  * have been applied, the page behind the dialog is built again, so that it does not show the earlier state.
  * @param {Omit<Parameters<typeof formDialog>[0], "onSubmit"> &
- *   { onSubmit: (send: Send) => unknown }} options
+ *   { onSubmit: (send: Send, signal: AbortSignal) => unknown }} options
  * @param {...Child} children
  */
 export async function changeDialog({ onSubmit, ...options }, ...children) {
@@ -94,9 +94,9 @@ export async function changeDialog({ onSubmit, ...options }, ...children) {
     hasChanged = true;
     return result;
   };
-  const submit = async () => {
+  const submit = async (/** @type {AbortSignal} */ signal) => {
     try {
-      await onSubmit(send);
+      await onSubmit(send, signal);
     } catch (error) {
       const hasNoVerdict = error instanceof ApiError && (error.status ?? 500) >= 500;
       if ((hasChanged || hasNoVerdict) && location.hash === address) {
@@ -113,6 +113,14 @@ export async function changeDialog({ onSubmit, ...options }, ...children) {
     if (succeeded) void refresh();
   }
   return succeeded;
+}
+
+/**
+ * Throws if the user has left the dialog or page of a task, so that its next change does not start.
+ * @param {AbortSignal | undefined} signal
+ */
+export function stopIfCanceled(signal, text = "No further changes were made.") {
+  if (signal?.aborted) throw new ApiError("Canceled", text, { status: 400 });
 }
 
 /**
@@ -137,12 +145,13 @@ export function progressText(done, rest) {
 export async function confirmChange({ done, validate, ...options }, calls, ...children) {
   const progress = h("div", { role: "status", hidden: true });
   let partial = "";
-  /** @param {Send} send */
-  const onSubmit = async (send) => {
+  /** @type {(send: Send, signal: AbortSignal) => Promise<void>} */
+  const onSubmit = async (send, signal) => {
     validate?.();
     const all = calls();
     for (const [index, each] of all.entries()) {
       try {
+        stopIfCanceled(signal);
         await send(each);
       } catch (error) {
         if (index > 0) {

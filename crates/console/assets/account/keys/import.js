@@ -8,7 +8,7 @@ import { fromBase64, toBase64 } from "../../shared/format.js";
 import { checkbox, choices, field, form, input, select } from "../../shared/forms.js";
 import { href, navigate } from "../../shared/router.js";
 import { button, card, codeBlock, download, linkButton, notice, page, time, toast } from "../../shared/ui.js";
-import { call, commandsOf, loadKey } from "./calls.js";
+import { call, commandsOf, loadKey, stopIfCanceled } from "./calls.js";
 import { labelOf, SYMMETRIC } from "./model.js";
 import { crumbsBelow, formPart, showPart } from "./parts.js";
 import { BROWSER_WRAPPING, decodeMaterial, describeSizes, materialSizes, wrapMaterial } from "./wrap.js";
@@ -262,8 +262,11 @@ export async function importPage({ params, query, signal }) {
   const options = importOptions(key, query.get("material") ?? undefined);
   const onSubmit = async () => {
     const values = options.values();
-    await call("ImportKeyMaterial", { KeyId, ...(await source().wrapped()), ...values }).send();
+    const wrapped = await source().wrapped();
+    stopIfCanceled(signal, "The key material was not imported.");
+    await call("ImportKeyMaterial", { KeyId, ...wrapped, ...values }).send();
     toast("The key material was imported.");
+    if (signal.aborted) return;
     navigate(href(values.ImportType === "NEW_KEY_MATERIAL" ? ["keys", KeyId, "rotation"] : ["keys", KeyId]));
   };
   const equivalent = commandsOf(() => [

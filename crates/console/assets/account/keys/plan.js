@@ -3,7 +3,7 @@
 /** @import { Tag } from "../../../types/kms.js" */
 import { fill, h } from "../../shared/dom.js";
 import { badge, loading } from "../../shared/ui.js";
-import { call, describeKey, hasCode } from "./calls.js";
+import { call, describeKey, hasCode, progressText, stopIfCanceled } from "./calls.js";
 
 /** How long a step waits for a new replica to appear in its region. */
 const REPLICA_WAIT_MS = 10_000;
@@ -93,9 +93,14 @@ export class Plan {
     this.steps = steps;
   }
 
-  /** Sends the steps that have not succeeded or been skipped, and throws the first error. */
-  async run() {
+  /**
+   * Sends the steps that have not succeeded or been skipped, and throws the first error.
+   * @param {AbortSignal} [signal] Stops the plan before its next step.
+   */
+  async run(signal) {
     for (const step of this.remaining()) {
+      const done = this.steps().filter(({ label }) => this.#states.get(label) === "done");
+      stopIfCanceled(signal, progressText(done, this.remaining()));
       this.#set(step, "running");
       try {
         await step.send();

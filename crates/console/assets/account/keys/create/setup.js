@@ -63,6 +63,16 @@ export function startSetup(id, setup, properties) {
 }
 
 /**
+ * Tells a user who left the wizard while it was creating the key that the key exists.
+ * @param {string} id
+ * @param {Setup} setup
+ */
+export function reportUnfinished(id, setup) {
+  const link = h("a", { href: addressOf(id, setup) }, "Finish setting it up");
+  toast(h("p", {}, `The key ${id} had already been created when you left. `, link), "danger");
+}
+
+/**
  * @param {string} id
  * @returns {Promise<ReplicaProperties>}
  */

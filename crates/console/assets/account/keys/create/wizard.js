@@ -14,7 +14,7 @@ import { chips, KEYS_CRUMB, none } from "../parts.js";
 import { fitPolicy, generatePolicy, requireJson } from "../policy-text.js";
 import { policyEditor } from "../policy-views.js";
 import { loadPartners } from "./placement.js";
-import { setupSteps, startSetup } from "./setup.js";
+import { reportUnfinished, setupSteps, startSetup } from "./setup.js";
 import { labelsStep, originStep, permissionsStep, purposeStep } from "./steps.js";
 
 const TITLES = ["Purpose", "Origin and regions", "Alias and tags", "Permissions", "Review"];
@@ -45,7 +45,8 @@ export async function wizardPage({ signal }) {
     requireJson(policy.value);
     const input = { ...request(), Policy: fitPolicy(policy.value) };
     const { KeyMetadata } = await send(call("CreateKey", input));
-    startSetup(KeyMetadata.KeyId, setup(), input);
+    if (signal.aborted) reportUnfinished(KeyMetadata.KeyId, setup());
+    else startSetup(KeyMetadata.KeyId, setup(), input);
   }
 
   /** @returns {Child} */

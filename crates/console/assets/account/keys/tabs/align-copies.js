@@ -107,9 +107,9 @@ export async function alignCopies(key) {
     );
   }
   const plan = new Plan(() => changes.filter(({ box }) => box.input.checked));
-  const onSubmit = () => {
+  const onSubmit = (/** @type {AbortSignal} */ signal) => {
     if (plan.steps().length === 0) throw new Error("Choose at least one change.");
-    return plan.run();
+    return plan.run(signal);
   };
   const applied = await formDialog(
     { ...frame, submit: "Apply changes", onSubmit },

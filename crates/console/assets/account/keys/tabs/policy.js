@@ -138,7 +138,12 @@ export async function review(key, stored, policy) {
     }
   };
   await formDialog(
-    { title: "Review policy changes", submit: "Save policy", wide: true, onSubmit: () => plan.run() },
+    {
+      title: "Review policy changes",
+      submit: "Save policy",
+      wide: true,
+      onSubmit: (signal) => plan.run(signal),
+    },
     differences,
     others.boxes.length > 0 &&
       notice(

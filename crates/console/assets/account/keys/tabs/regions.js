@@ -229,9 +229,9 @@ async function replicate(key, primary, free) {
       ...names.map((name) => aliasStep(key.id, name, target)),
     ];
   });
-  const onSubmit = async () => {
+  const onSubmit = async (/** @type {AbortSignal} */ signal) => {
     if (copy.aliases.input.checked && aliases.value?.length) await requireSessionIn([region.value]);
-    await plan.run();
+    await plan.run(signal);
   };
   const created = await formDialog(
     { title: "Create replica", submit: "Create replica", onSubmit },
