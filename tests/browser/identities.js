@@ -133,6 +133,67 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await see(page, "No policies");
   });
 
+  await step("overwrites no policy that someone else has changed meanwhile", async () => {
+    const grant = { Effect: "Allow", Action: "kms:ListAliases", Resource: "*" };
+    const assume = { Effect: "Allow", Principal: { AWS: admin }, Action: "sts:AssumeRole" };
+    const [RoleName, PolicyName] = ["jobs", "shared"];
+    const version = async () => xmlValue(await aws.iam("GetPolicy", { PolicyArn }), "DefaultVersionId");
+    const inline = {
+      address: "roles/jobs",
+      label: "Edit",
+      statement: grant,
+      put: (PolicyDocument) => aws.iam("PutRolePolicy", { RoleName, PolicyName, PolicyDocument }),
+      get: () => aws.iam("GetRolePolicy", { RoleName, PolicyName }),
+    };
+    const trust = {
+      address: "roles/jobs",
+      label: "Edit trust policy",
+      statement: assume,
+      put: (PolicyDocument) => aws.iam("UpdateAssumeRolePolicy", { RoleName, PolicyDocument }),
+      get: () => aws.iam("GetRole", { RoleName }),
+    };
+    const managed = {
+      address: `policies/${encodeURIComponent(PolicyArn)}`,
+      label: "Edit policy",
+      statement: grant,
+      put: (PolicyDocument) =>
+        aws.iam("CreatePolicyVersion", { PolicyArn, PolicyDocument, SetAsDefault: true }),
+      get: async () => aws.iam("GetPolicyVersion", { PolicyArn, VersionId: await version() }),
+    };
+    await aws.iam("DeletePolicyVersion", { PolicyArn, VersionId: "v3" });
+    const editor = dialog(page).locator("textarea");
+
+    await visit(page, "#/identities/roles/jobs");
+    await press(button(page, "Add inline policy"));
+    await typeInto(control(dialog(page), "Name"), PolicyName);
+    await inline.put(JSON.stringify(policy(grant)));
+    await press(button(page, "Save policy"));
+    await see(page, "already has a policy named shared");
+    await submitByKeyboard(page, "Cancel");
+
+    for (const { address, label, statement, put, get } of [inline, trust, managed]) {
+      await visit(page, `#/identities/${address}`);
+      await press(button(page, label));
+      await typeInto(editor, JSON.stringify(policy({ Sid: "Mine", ...statement })));
+      const deny = {
+        Sid: "Revoked",
+        ...statement,
+        Effect: "Deny",
+        ...(statement === grant && { Action: "kms:Sign" }),
+      };
+      await put(JSON.stringify(policy({ Sid: "Kept", ...statement }, deny)));
+      await press(button(page, "Save policy"));
+      await see(dialog(page), "changed while you were editing");
+      await see(dialog(page).locator(".added"), "Revoked");
+      assert.match(await get(), /Revoked/);
+      if (label === "Edit") await check(page, "iam-policy-conflict");
+      await press(button(page, "Start again from the current policy"));
+      await editor.fill((await editor.inputValue()).replace("Kept", "Mine"));
+      await submitByKeyboard(page, "Save policy");
+      assert.match(await get(), /Mine.*Revoked/);
+    }
+  });
+
   await step("sorts and filters the users", async () => {
     await visit(page, "#/identities/users");
     await press(button(page, "Name"));

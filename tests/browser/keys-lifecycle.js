@@ -84,6 +84,8 @@ await scenario(async ({ input, page, newPage, step, check, signIn, ask, aws }) =
     await see(page, "This key has no replica");
     await button(page, "Create replica").click();
     await check(page, "replicate");
+    const changed = { ...(await policyOf(id)), Id: "after-the-tab-was-opened" };
+    await aws.kms("PutKeyPolicy", { KeyId: id, Policy: JSON.stringify(changed) });
     await submit(page, "Create replica");
     await eventually(
       () => describe("alias/orders", EU),

@@ -147,6 +147,18 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await press(button(page, "Apply to all regions"));
     await see(dialog(page), "<img src=x");
     await check(page, "regions-apply");
+    const changeCopy = (Id) =>
+      aws.kms(
+        "PutKeyPolicy",
+        { KeyId: id, Policy: JSON.stringify({ ...policy(delegation, use), Id }) },
+        { region: EU },
+      );
+    await changeCopy("first");
+    await press(button(page, "Apply changes"));
+    await see(dialog(page), `The policy in ${EU} was changed while this dialog was open`);
+    await submitByKeyboard(page, "Cancel");
+    await press(button(page, "Apply to all regions"));
+    await see(dialog(page).locator(".removed"), "first");
     await submitByKeyboard(page, "Apply changes");
     await encrypt(EU);
     for (const alias of ["alias/sales", "alias/regional"])
@@ -162,6 +174,10 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await see(page, "It has the policy that you are replacing");
     await press(page.getByRole("checkbox", { name: `Also replace the policy in ${EU}` }), "Space");
     await check(page, "policy-review-regions");
+    await changeCopy("second");
+    await press(button(page, "Save policy"));
+    await see(dialog(page), `The policy in ${EU} was changed while this dialog was open`);
+    await see(dialog(page), "It has a different policy, which would be lost");
     await submitByKeyboard(page, "Save policy");
     for (const region of [US, EU]) await assert.rejects(encrypt(region), /AccessDenied/);
   });

@@ -137,7 +137,7 @@ export async function identityPage({ params: { kind: given, name = "" } }) {
         {
           title: "Trust policy",
           description: "The callers that may assume this role.",
-          actions: action("Edit trust policy", () => editTrustPolicy(name, trust)),
+          actions: action("Edit trust policy", () => editTrustPolicy(name)),
         },
         policyView(trust, "trust policy"),
       ),

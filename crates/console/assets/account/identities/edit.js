@@ -5,11 +5,11 @@ import { fill, h, uniqueId } from "../../shared/dom.js";
 import { field, input } from "../../shared/forms.js";
 import { diffView, formatPolicy } from "../../shared/policy-diff.js";
 import { button, load, notice } from "../../shared/ui.js";
-import { session, xmlText } from "../api.js";
+import { iam, session, xmlText } from "../api.js";
 import { confirmChange, iamCall, settle } from "../keys/calls.js";
-import { requireJson } from "../keys/policy-text.js";
+import { requireJson, requireUnchanged } from "../keys/policy-text.js";
 import { findings, policyEditor } from "../keys/policy-views.js";
-import { listAll, managedDocument } from "./principals.js";
+import { documentAt, listAll, managedDocument } from "./principals.js";
 
 const POLICY_VERSIONS_MAX = 5;
 export const NAME_HINT = "Letters, digits and the characters + = , . @ _ -";
@@ -29,16 +29,18 @@ export function allowing(statement) {
 }
 
 /**
- * Returns an editor that can check its policy, and compare it with the stored one.
+ * Returns an editor that can check its policy, and compare it with the stored one. Its `validate` throws if someone
+ * else has changed the stored policy since the user saw it.
  * @param {"identity" | "trust"} type
- * @param {string} [stored]
+ * @param {() => Promise<string>} [read] Fetches the stored policy. Absent for a new one.
  */
-function documentEditor(type, stored) {
+async function documentEditor(type, read) {
   const example =
     type === "trust"
       ? { Principal: { AWS: session().principalArn }, Action: "sts:AssumeRole" }
       : { Action: ["kms:ListKeys", "kms:ListAliases"], Resource: "*" };
-  const text = policyEditor(formatPolicy(stored ?? allowing(example)));
+  const stored = { policy: read ? await read() : allowing(example) };
+  const text = policyEditor(formatPolicy(stored.policy));
   text.rows = 14;
   const value = () => {
     requireJson(text.value);
@@ -48,17 +50,38 @@ function documentEditor(type, stored) {
   const check = () =>
     fill(
       result,
-      load(async () => [h("div", {}, await findings(value(), type)), stored && diffView(stored, value())]),
+      load(async () => [
+        h("div", {}, await findings(value(), type)),
+        read && diffView(stored.policy, value()),
+      ]),
     );
   text.addEventListener("input", () => fill(result));
+
+  const conflict = h("div", { hidden: true });
+  const restart = () => {
+    text.value = formatPolicy(stored.policy);
+    text.dispatchEvent(new Event("input", { bubbles: true }));
+    conflict.hidden = true;
+    text.focus();
+  };
+  const showChange = (/** @type {string} */ before) => {
+    const title = "Someone else made this change, which saving your text would undo";
+    const action = h("div", {}, button("Start again from the current policy", restart, { small: true }));
+    fill(conflict, notice("warning", title, diffView(before, stored.policy), action));
+    conflict.hidden = false;
+  };
+  const validate = async () => {
+    if (read) requireUnchanged(stored, await read(), value(), showChange);
+  };
   const element = h(
     "div",
     { class: "stack tight" },
     field(type === "trust" ? "Trust policy" : "Policy document", text),
     h("div", {}, button("Check policy", check, { small: true })),
     result,
+    conflict,
   );
-  return { element, value };
+  return { element, value, validate };
 }
 
 /**
@@ -69,7 +92,7 @@ export async function create(kind) {
   const name = nameInput(kind);
   const description = input({ maxlength: 1000 });
   const editor =
-    (kind === "Role" || kind === "Policy") && documentEditor(kind === "Role" ? "trust" : "identity");
+    (kind === "Role" || kind === "Policy") && (await documentEditor(kind === "Role" ? "trust" : "identity"));
   const title = `Create ${kind.toLowerCase()}`;
   const request = () => ({
     [`${kind}Name`]: name.value,
@@ -94,10 +117,11 @@ const SAVE = { submit: "Save policy", done: "The policy was saved.", wide: true 
  */
 export async function editInlinePolicy({ kind, name }, policy) {
   const owner = { [`${kind}Name`]: name };
-  const editor = documentEditor("identity", await policy?.read());
+  const editor = await documentEditor("identity", policy?.read);
   const newName = nameInput("Policy");
-  const taken = policy ? [] : await listAll(`List${kind}Policies`, "PolicyNames", owner);
-  const validate = () => {
+  const validate = async () => {
+    if (policy) return editor.validate();
+    const taken = await listAll(`List${kind}Policies`, "PolicyNames", owner);
     // IAM would replace that policy without a warning.
     if (taken.some((row) => row.textContent.toLowerCase() === newName.value.toLowerCase())) {
       throw new Error(`${name} already has a policy named ${newName.value}. Choose another name.`);
@@ -117,14 +141,12 @@ export async function editInlinePolicy({ kind, name }, policy) {
   );
 }
 
-/**
- * @param {string} RoleName
- * @param {string} stored
- */
-export function editTrustPolicy(RoleName, stored) {
-  const editor = documentEditor("trust", stored);
+/** @param {string} RoleName */
+export async function editTrustPolicy(RoleName) {
+  const read = async () => documentAt(await iam("GetRole", { RoleName }), "Role/AssumeRolePolicyDocument");
+  const editor = await documentEditor("trust", read);
   return confirmChange(
-    { ...SAVE, title: "Edit trust policy" },
+    { ...SAVE, title: "Edit trust policy", validate: editor.validate },
     () => [iamCall("UpdateAssumeRolePolicy", { RoleName, PolicyDocument: editor.value() })],
     h(
       "p",
@@ -148,8 +170,10 @@ export async function unusedVersions(PolicyArn) {
 
 /** @param {string} PolicyArn */
 export async function editManagedPolicy(PolicyArn) {
-  const [stored, unused] = await Promise.all([managedDocument(PolicyArn), unusedVersions(PolicyArn)]);
-  const editor = documentEditor("identity", stored);
+  const [editor, unused] = await Promise.all([
+    documentEditor("identity", () => managedDocument(PolicyArn)),
+    unusedVersions(PolicyArn),
+  ]);
   const oldest = unused.length + 1 >= POLICY_VERSIONS_MAX && unused[0];
   const calls = () => {
     const save = iamCall("CreatePolicyVersion", {
@@ -169,7 +193,7 @@ export async function editManagedPolicy(PolicyArn) {
     return [{ ...save, send, command: `${prune.command}\n${save.command}` }];
   };
   return confirmChange(
-    { ...SAVE, title: "Edit policy" },
+    { ...SAVE, title: "Edit policy", validate: editor.validate },
     calls,
     h("p", {}, "The new version applies at once to every identity that has this policy."),
     oldest &&

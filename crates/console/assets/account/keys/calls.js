@@ -137,7 +137,7 @@ export function progressText(done, rest) {
 /**
  * Opens a dialog that sends calls in order. Resolves to whether they all succeeded.
  * @param {{ title: string, submit: string, done: string, danger?: boolean, wide?: boolean,
- *   typeToConfirm?: string, validate?: () => void }} options `validate` throws to reject the form.
+ *   typeToConfirm?: string, validate?: () => unknown }} options `validate` throws to reject the form.
  * @param {() => (Call & { label?: string })[]} calls Builds the calls from the dialog's current values. If there
  *   can be several, each needs a label.
  * @param {...Child} children
@@ -147,7 +147,7 @@ export async function confirmChange({ done, validate, ...options }, calls, ...ch
   let partial = "";
   /** @type {(send: Send, signal: AbortSignal) => Promise<void>} */
   const onSubmit = async (send, signal) => {
-    validate?.();
+    await validate?.();
     const all = calls();
     for (const [index, each] of all.entries()) {
       try {

@@ -6,9 +6,9 @@
 import { ApiError, messageOf, ResolvableError } from "../../shared/errors.js";
 import { checkbox } from "../../shared/forms.js";
 import { consoleUrl, kms, regions, session } from "../api.js";
-import { call, hasCode, settle } from "./calls.js";
+import { call, hasCode, policyOf, settle } from "./calls.js";
 import { regionsOf } from "./model.js";
-import { fitPolicy } from "./policy-text.js";
+import { fitPolicy, isSamePolicy } from "./policy-text.js";
 
 /**
  * Returns the ARN of a key's copy.
@@ -35,16 +35,26 @@ export function policyIn(key, region, policy, source = session().region) {
  * @param {Key} key
  * @param {string} region
  * @param {string} policy This region's policy.
+ * @param {string | undefined} seen The copy's policy as the user saw it. The step fails if that has changed.
+ * @param {() => Promise<void>} [showChange] Shows the copy's policy again in that case.
  * @returns {Step}
  */
-export function policyStep(key, region, policy) {
-  const put = (/** @type {string} */ Policy) =>
-    call("PutKeyPolicy", { KeyId: keyIn(key, region), Policy }, region);
-  return {
-    label: `Replace the policy in ${region}`,
-    command: put("file://policy.json").command,
-    send: put(fitPolicy(policyIn(key, region, policy))).send,
+export function policyStep(key, region, policy, seen, showChange) {
+  const KeyId = keyIn(key, region);
+  const put = (/** @type {string} */ Policy) => call("PutKeyPolicy", { KeyId, Policy }, region);
+  const wanted = policyIn(key, region, policy);
+  const send = async () => {
+    // A linked replica may already have this region's policy.
+    if (seen && !isSamePolicy(await policyOf(KeyId, region), seen, wanted, policy)) {
+      await showChange?.();
+      const advice = showChange
+        ? "Compare it again before you save."
+        : "Open this dialog again to compare it.";
+      throw new Error(`The policy in ${region} was changed while this dialog was open. ${advice}`);
+    }
+    return put(fitPolicy(wanted)).send();
   };
+  return { label: `Replace the policy in ${region}`, command: put("file://policy.json").command, send };
 }
 
 /**

@@ -1,7 +1,7 @@
 // Checks and generates key policies.
 
 /** @import { KeyKind } from "./model.js" */
-import { tokens } from "../../shared/policy-diff.js";
+import { formatPolicy, tokens } from "../../shared/policy-diff.js";
 import { useActions } from "./model.js";
 
 const POLICY_BYTES_MAX = 32_768;
@@ -24,6 +24,31 @@ export function requireJson(text) {
   } catch (error) {
     throw new Error(`The policy is not valid JSON: ${error instanceof Error ? error.message : error}`);
   }
+}
+
+/**
+ * Whether a policy equals one of the others, apart from its formatting.
+ * @param {string} policy
+ * @param {...string} others
+ */
+export function isSamePolicy(policy, ...others) {
+  return others.some((other) => formatPolicy(other) === formatPolicy(policy));
+}
+
+/**
+ * Throws if saving `wanted` would overwrite a change that the user has not seen. No call that replaces a policy has a
+ * precondition, so reading the policy just before can only narrow the time in which that happens.
+ * @param {{ policy: string }} stored The policy that the user has seen. It becomes `current`.
+ * @param {string} current
+ * @param {string} wanted
+ * @param {(before: string) => unknown} showChange
+ */
+export function requireUnchanged(stored, current, wanted, showChange) {
+  const before = stored.policy;
+  if (isSamePolicy(current, before, wanted)) return;
+  stored.policy = current;
+  showChange(before);
+  throw new Error("The policy was changed while you were editing it. Review the updated differences.");
 }
 
 const ADMINISTRATOR_ACTIONS = [

@@ -7,13 +7,14 @@ import { formDialog, infoDialog } from "../../../shared/dialog.js";
 import { h } from "../../../shared/dom.js";
 import { messageOf } from "../../../shared/errors.js";
 import { checkbox } from "../../../shared/forms.js";
-import { diffView, formatPolicy } from "../../../shared/policy-diff.js";
+import { diffView } from "../../../shared/policy-diff.js";
 import { refresh } from "../../../shared/router.js";
 import { notice, toast } from "../../../shared/ui.js";
 import { session } from "../../api.js";
 import { aliasesOf, call, commandsOf, describeKey, policyOf, settle, tagsOf } from "../calls.js";
 import { keyIn, otherRegionsOf, policyIn, policyStep } from "../copies.js";
 import { aliasStep, Plan } from "../plan.js";
+import { isSamePolicy } from "../policy-text.js";
 
 /**
  * A step that removes one difference. One with a `warning` is made only if the user chooses it.
@@ -73,8 +74,15 @@ const CHANGES = {
   async policy(key, KeyId, region) {
     const [here, there] = await Promise.all([policyOf(key.KeyId), policyOf(KeyId, region)]);
     const wanted = policyIn(key, region, here);
-    if (formatPolicy(wanted) === formatPolicy(there)) return [];
-    return [{ ...policyStep(key, region, here), details: diffView(there, wanted) }];
+    if (isSamePolicy(wanted, there)) return [];
+    const step = policyStep(key, region, here, there);
+    const send = async () => {
+      if (isSamePolicy(await policyOf(key.KeyId), here)) return step.send();
+      throw new Error(
+        `The policy in ${session().region} was changed while this dialog was open. Open it again.`,
+      );
+    };
+    return [{ ...step, send, details: diffView(there, wanted) }];
   },
 };
 

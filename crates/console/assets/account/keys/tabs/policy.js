@@ -14,7 +14,7 @@ import { commandsOf, policyOf } from "../calls.js";
 import { keyIn, otherCopies, policyIn, policyStep, unlessLinked } from "../copies.js";
 import { wideFact } from "../parts.js";
 import { Plan } from "../plan.js";
-import { fitPolicy, requireJson } from "../policy-text.js";
+import { fitPolicy, requireJson, requireUnchanged } from "../policy-text.js";
 import { findings, policyEditor, statementsTable } from "../policy-views.js";
 
 /** @type {Tab} */
@@ -89,16 +89,31 @@ export async function policyTab(key) {
  * @param {string} policy
  */
 export async function review(key, stored, policy) {
-  const others = otherCopies(key, "Also replace the policy in", (region) =>
-    load(() => copyStatus(key, region, stored.policy, policy), { compact: true }),
-  );
+  /** The other copies' policies that the dialog has described. @type {Map<string, string>} */
+  const seen = new Map();
+  /** @type {Map<string, ReturnType<typeof load>>} */
+  const statuses = new Map();
+  const others = otherCopies(key, "Also replace the policy in", (region) => {
+    const describe = async () => {
+      const current = await policyOf(keyIn(key, region), region);
+      seen.set(region, current);
+      return copyStatus(key, region, current, stored.policy, policy);
+    };
+    statuses.set(region, load(describe, { compact: true }));
+    return statuses.get(region);
+  });
+  /** @param {string} region */
+  const saveIn = (region) =>
+    policyStep(key, region, policy, seen.get(region), async () => {
+      await statuses.get(region)?.reload();
+    });
   const plan = new Plan(() => [
     {
       label: `Save the policy in ${session().region}`,
       command: awsCommand("PutKeyPolicy", input("file://policy.json")),
       send: saveHere,
     },
-    ...others.chosen().map((region) => unlessLinked(key, policyStep(key, region, policy))),
+    ...others.chosen().map((region) => unlessLinked(key, saveIn(region))),
   ]);
   let isSaved = false;
   const differences = h("div", {}, diffView(stored.policy, policy));
@@ -119,13 +134,8 @@ export async function review(key, stored, policy) {
   });
 
   const saveHere = async () => {
-    // PutKeyPolicy has no precondition, so this narrows the time in which it can overwrite another change.
-    const current = await policyOf(key.KeyId);
-    if (current !== stored.policy) {
-      stored.policy = current;
-      fill(differences, diffView(current, policy));
-      throw new Error("The policy was changed while you were editing it. Review the updated differences.");
-    }
+    const showChange = () => fill(differences, diffView(stored.policy, policy));
+    requireUnchanged(stored, await policyOf(key.KeyId), policy, showChange);
     try {
       await kms("PutKeyPolicy", input(fitPolicy(policy)));
       isSaved = true;
@@ -173,11 +183,12 @@ export async function review(key, stored, policy) {
  * Describes what replacing another copy's policy would change there.
  * @param {Key} key
  * @param {string} region
+ * @param {string} there The copy's policy.
  * @param {string} before This region's policy before the change.
  * @param {string} after
  */
-async function copyStatus(key, region, before, after) {
-  const current = formatPolicy(await policyOf(keyIn(key, region), region));
+function copyStatus(key, region, there, before, after) {
+  const current = formatPolicy(there);
   const wanted = formatPolicy(policyIn(key, region, after));
   if (current === wanted) return "It already has the new policy.";
   if (current === formatPolicy(policyIn(key, region, before)))

@@ -214,12 +214,13 @@ async function replicate(key, primary, free) {
     aliases: option("Copy the aliases", aliases),
     tags: option("Copy the tags", tags),
   };
+  let latestPolicy = policy.value ?? "";
   const plan = new Plan(() => {
     const target = region.value;
     const given = {
       Description: metadata.value?.Description,
       Policy: copy.policy.input.checked
-        ? fitPolicy(policyIn(key, target, policy.value ?? "", primary.region))
+        ? fitPolicy(policyIn(key, target, latestPolicy, primary.region))
         : undefined,
       Tags: copy.tags.input.checked ? tags.value : undefined,
     };
@@ -231,6 +232,8 @@ async function replicate(key, primary, free) {
   });
   const onSubmit = async (/** @type {AbortSignal} */ signal) => {
     if (copy.aliases.input.checked && aliases.value?.length) await requireSessionIn([region.value]);
+    // The replica must not get access that the primary has revoked since this tab was opened.
+    if (copy.policy.input.checked) latestPolicy = await policyOf(key.KeyId, primary.region);
     await plan.run(signal);
   };
   const created = await formDialog(
