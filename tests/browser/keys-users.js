@@ -305,6 +305,39 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await see(page, "had already been created when you left");
   });
 
+  await step("finds a Deny that names another key", async () => {
+    const [own, other] = [await describe(await createKey(aws)), await describe(await createKey(aws))];
+    const root = { AWS: `arn:aws:iam::${account}:root` };
+    const denying = (Resource) =>
+      JSON.stringify(
+        policy(
+          { Effect: "Allow", Principal: root, Action: "kms:*", Resource: "*" },
+          { Effect: "Deny", Principal: "*", Action: "kms:Decrypt", Resource },
+        ),
+      );
+    const finding = `"${other.Arn}" never matches`;
+    await visit(page, `#/keys/${own.KeyId}`);
+    await button(page, "Edit policy").click();
+    const review = async (Resource) => {
+      await page.getByRole("textbox", { name: "Policy document" }).fill(denying(Resource));
+      await button(page, "Review changes").click();
+    };
+    await review([own.Arn, `arn:aws:kms:*:${account}:key/*`, `${own.Arn.slice(0, -1)}?`]);
+    await see(dialog(page), "No invalid or ineffective statements");
+    await submit(page, "Cancel");
+    await review(other.Arn);
+    await see(dialog(page), finding);
+    await submit(page, "Save policy");
+    await see(page.getByRole("tabpanel"), finding);
+    await check(page, "policy-other-key");
+
+    await visit(page, "#/keys/create");
+    for (const title of ["Purpose", "Origin and regions", "Alias and tags", "Permissions"])
+      await button(card(page, title), "Next").click();
+    await control(page, "Key policy").fill(denying(other.Arn));
+    await see(page, finding);
+  });
+
   await step("formats and compares policies without changing their values", async () => {
     const found = await page.evaluate(async () => {
       const modules = ["account/keys/policy-text.js", "shared/policy-diff.js"];

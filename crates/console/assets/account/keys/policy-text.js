@@ -51,6 +51,62 @@ export function requireUnchanged(stored, current, wanted, showChange) {
   throw new Error("The policy was changed while you were editing it. Review the updated differences.");
 }
 
+/** @typedef {Record<string, any>} Statement */
+
+/**
+ * Returns the statements of a policy, or none if it is not JSON.
+ * @param {string} policy
+ * @returns {Statement[]}
+ */
+export function statementsOf(policy) {
+  try {
+    return [JSON.parse(policy).Statement ?? []].flat().map(Object);
+  } catch {
+    return [];
+  }
+}
+
+/**
+ * Whether a pattern with wildcards and variables can match `text`. A regular expression could take exponential time.
+ * @param {string} pattern
+ * @param {string} text
+ */
+function mayMatch(pattern, text) {
+  /** The lengths of the prefixes of `text` that match the pattern so far, in ascending order. */
+  let ends = [0];
+  for (const symbol of pattern.replace(/\$\{[^}]*\}/g, "*")) {
+    const [first] = ends;
+    if (first === undefined) return false;
+    ends =
+      symbol === "*"
+        ? Array.from({ length: text.length - first + 1 }, (_, offset) => first + offset)
+        : ends
+            .filter((end) => end < text.length && (symbol === "?" || symbol === text[end]))
+            .map((end) => end + 1);
+  }
+  return ends.includes(text.length);
+}
+
+/**
+ * Finds the resources in a key policy that name other keys. CheckCustomPolicy cannot, because it is not told the key.
+ * @param {string} policy
+ * @param {string} [arn] Absent for a key that does not exist yet.
+ */
+export function otherKeysIn(policy, arn) {
+  /** @type {(resource: string) => boolean} */
+  const isOwn = (resource) => (arn ? mayMatch(resource, arn) : /:key\/.*[*?$]/.test(resource));
+  const withoutRegion = (/** @type {string} */ text) => text.split(":").with(3, "").join(":");
+  return statementsOf(policy).flatMap((statement, index) => {
+    const resources = [statement.Resource ?? statement.NotResource ?? []].flat().map(String);
+    // One statement may list all copies of a multi-Region key.
+    const copies = arn && resources.some(isOwn) && withoutRegion(arn);
+    return resources
+      .filter((resource) => /^arn:[^:]*:kms:[^:]*:[^:]*:key\//.test(resource))
+      .filter((resource) => !isOwn(resource) && withoutRegion(resource) !== copies)
+      .map((resource) => ({ statement: String(index + 1), resource }));
+  });
+}
+
 const ADMINISTRATOR_ACTIONS = [
   "Create*",
   "Describe*",

@@ -2,12 +2,14 @@
 
 /** @import { Child } from "../../shared/dom.js" */
 import { h } from "../../shared/dom.js";
+import { messageOf } from "../../shared/errors.js";
 import { textarea } from "../../shared/forms.js";
 import { table } from "../../shared/table.js";
-import { badge } from "../../shared/ui.js";
+import { badge, notice } from "../../shared/ui.js";
 import { iam, xmlList, xmlText } from "../api.js";
+import { settle } from "./calls.js";
 import { chips, none, principalName } from "./parts.js";
-import { fitPolicy } from "./policy-text.js";
+import { fitPolicy, otherKeysIn } from "./policy-text.js";
 
 /** @param {string} value */
 export function policyEditor(value) {
@@ -89,20 +91,60 @@ export function statementsTable(policy) {
   });
 }
 
+/** @typedef {{ statement: string, message: string }} Finding */
+
+/** @param {Finding[]} found */
+function findingsView(found) {
+  const rows = found.map(({ statement, message }) => {
+    const place = statement ? `Statement ${statement}` : "Policy";
+    return h("div", { class: "finding" }, badge(place, "warning"), h("div", {}, message));
+  });
+  return h("div", { class: "stack tight" }, rows);
+}
+
+/**
+ * @param {{ statement: string, resource: string }} otherKey
+ * @returns {Finding}
+ */
+function otherKeyFinding({ statement, resource }) {
+  return { statement, message: `"${resource}" never matches: a key policy applies only to its own key` };
+}
+
+/**
+ * Returns a warning if a key policy names other keys.
+ * @param {string} policy
+ * @param {string} [arn] Absent for a key that does not exist yet.
+ */
+export function otherKeysNotice(policy, arn) {
+  const found = otherKeysIn(policy, arn).map(otherKeyFinding);
+  return found.length > 0 && notice("warning", "This policy names another key", findingsView(found));
+}
+
 /**
  * Lists the statements that are invalid, or valid but without effect.
  * @param {string} policy
  * @param {"key" | "identity" | "trust"} PolicyType
+ * @param {string} [arn] The key that a key policy is for.
  * @returns {Promise<Child>}
  */
-export async function findings(policy, PolicyType) {
-  const result = await iam("CheckCustomPolicy", { PolicyDocument: fitPolicy(policy), PolicyType });
-  const found = xmlList(result, "Findings").map((finding) => {
-    const statement = xmlText(finding, "Statement");
-    const place = statement ? `Statement ${statement}` : "Policy";
-    return h("div", { class: "finding" }, badge(place, "warning"), h("div", {}, xmlText(finding, "Message")));
-  });
-  return found.length > 0
-    ? h("div", { class: "stack tight" }, found)
-    : badge("No invalid or ineffective statements", "ok");
+export async function findings(policy, PolicyType, arn) {
+  const otherKeys = arn ? otherKeysIn(policy, arn) : [];
+  const { value, error } = await settle(
+    iam("CheckCustomPolicy", { PolicyDocument: fitPolicy(policy), PolicyType }),
+  );
+  if (error && otherKeys.length === 0) throw error;
+  const reported = xmlList(value, "Findings").map((finding) => ({
+    statement: xmlText(finding, "Statement"),
+    message: xmlText(finding, "Message"),
+  }));
+  const unreported = otherKeys.filter(
+    ({ statement, resource }) =>
+      !reported.some((each) => each.statement === statement && each.message.includes(resource)),
+  );
+  const found = [...reported, ...unreported.map(otherKeyFinding)];
+  if (found.length === 0) return badge("No invalid or ineffective statements", "ok");
+  return [
+    findingsView(found),
+    error && h("div", { class: "muted" }, `The other checks did not run: ${messageOf(error)}`),
+  ];
 }

@@ -12,7 +12,7 @@ import { requireSessionIn } from "../copies.js";
 import { fullAlias, labelOf } from "../model.js";
 import { chips, KEYS_CRUMB, none } from "../parts.js";
 import { fitPolicy, generatePolicy, requireJson } from "../policy-text.js";
-import { policyEditor } from "../policy-views.js";
+import { otherKeysNotice, policyEditor } from "../policy-views.js";
 import { loadPartners } from "./placement.js";
 import { reportUnfinished, setupSteps, startSetup } from "./setup.js";
 import { labelsStep, originStep, permissionsStep, purposeStep } from "./steps.js";
@@ -28,6 +28,12 @@ export async function wizardPage({ signal }) {
   /** @type {ReturnType<typeof permissionsStep> | undefined} */
   let permissions;
   const policy = policyEditor("");
+  const policyWarning = h("div", { role: "status" });
+  const checkPolicy = () => {
+    fill(policyWarning, otherKeysNotice(policy.value));
+    policyWarning.hidden = !policyWarning.hasChildNodes();
+  };
+  policy.addEventListener("input", checkPolicy);
   let generated = "";
   const send = changeSender();
   const body = h("div", { class: "stack wizard" });
@@ -65,6 +71,7 @@ export async function wizardPage({ signal }) {
     const discardsEdits = next !== generated && policy.value !== generated;
     if (next !== generated) policy.value = next;
     generated = next;
+    checkPolicy();
     return [
       facts([
         ["Key spec", key.KeySpec],
@@ -85,6 +92,7 @@ export async function wizardPage({ signal }) {
           "Your changes in earlier steps replaced your edits to it.",
         ),
       field("Key policy", policy, { hint: "You can edit the policy here, and change it at any time later." }),
+      policyWarning,
       commandsOf(() => {
         const input = { ...key, Policy: "file://policy.json" };
         return [call("CreateKey", input), ...setupSteps("KEY_ID", setup(), input)];

@@ -15,7 +15,7 @@ import { keyIn, otherCopies, policyIn, policyStep, unlessLinked } from "../copie
 import { wideFact } from "../parts.js";
 import { Plan } from "../plan.js";
 import { fitPolicy, requireJson, requireUnchanged } from "../policy-text.js";
-import { findings, policyEditor, statementsTable } from "../policy-views.js";
+import { findings, otherKeysNotice, policyEditor, statementsTable } from "../policy-views.js";
 
 /** @type {Tab} */
 export async function policyTab(key) {
@@ -26,6 +26,7 @@ export async function policyTab(key) {
     const edit = button("Edit policy", () => editor(policy), { icon: "edit" });
     fill(
       panel,
+      otherKeysNotice(policy, key.arn),
       card(
         {
           title: "Key policy",
@@ -168,7 +169,7 @@ export async function review(key, stored, policy) {
       ),
     wideFact(
       "Check of this document",
-      load(() => findings(policy, "key"), { compact: true }),
+      load(() => findings(policy, "key", key.arn), { compact: true }),
     ),
     lockout,
     others.boxes.length > 0 && plan.element,
