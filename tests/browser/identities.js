@@ -240,6 +240,34 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
     await assert.rejects(aws.kms("Decrypt", { CiphertextBlob }, writer), /AccessDenied/);
   });
 
+  await step("names the policies that a deletion affects, and repairs them afterwards", async () => {
+    const { arn } = await aws.createUser("leaver");
+    const use = (AWS) => ({ Effect: "Allow", Principal: { AWS }, Action: "kms:*", Resource: "*" });
+    const KeyId = await createKey(aws, { Policy: JSON.stringify(policy(use([admin, arn]), use(arn))) });
+    const trust = policy({ Effect: "Allow", Principal: { AWS: [admin, arn] }, Action: "sts:AssumeRole" });
+    await aws.iam("CreateRole", { RoleName: "deploy", AssumeRolePolicyDocument: JSON.stringify(trust) });
+    await visit(page, "#/identities/users/leaver");
+    await press(button(page, "Delete user"));
+    for (const name of [KeyId, "deploy"]) await dialog(page).getByRole("link", { name }).waitFor();
+    await see(dialog(page), "Checked 2 key policies in us-east-1");
+    assert.equal(await dialog(page).getByRole("link").count(), 2);
+    await check(page, "iam-delete-named-user");
+    await typeInto(page.getByLabel(/to confirm/), "leaver");
+    await submitByKeyboard(page, "Delete user");
+
+    await visit(page, `#/keys/${KeyId}`);
+    await press(button(page, "Edit policy"));
+    await press(button(page, "Remove deleted principals"));
+    await act("Review changes", {}, "Save policy");
+    assert.deepEqual(JSON.parse((await aws.kms("GetKeyPolicy", { KeyId })).Policy), policy(use([admin])));
+
+    await visit(page, "#/identities/roles/deploy");
+    await press(button(page, "Edit trust policy"));
+    await press(button(page, "Remove deleted principals"));
+    await submitByKeyboard(page, "Save policy");
+    assert.doesNotMatch(await aws.iam("GetRole", { RoleName: "deploy" }), /AIDA/);
+  });
+
   await step("deletes each identity with what it holds", async () => {
     for (const [kind, name] of Object.entries({ User: "zoe", Group: "staff", Role: "jobs" })) {
       await visit(page, `#/identities/${kind.toLowerCase()}s/${name}`);

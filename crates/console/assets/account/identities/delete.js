@@ -13,6 +13,7 @@ import { commandsOf, hasCode, iamCall } from "../keys/calls.js";
 import { Plan } from "../keys/plan.js";
 import { isSignedIn, policyRemoval, unusedVersions } from "./edit.js";
 import { holdersOf, listAll, policiesOf } from "./principals.js";
+import { referencesView } from "./references.js";
 
 /**
  * Returns a step that also succeeds if its target is already gone.
@@ -103,14 +104,20 @@ export async function deleteIdentity(identity, arn) {
         ),
       ),
   ];
-  const sessions = `If ${name} has assumed a role, that session stays valid for up to 12 hours, unless you block ${name} before the deletion.`;
-  return confirmDeletion(
-    kind.toLowerCase(),
-    name,
-    preparations,
-    iamCall(`Delete${kind}`, owner),
-    kind !== "Group" && sessionsNotice(sessions, arn),
-  );
+  const sessions = `Sessions of other roles that ${name} has assumed stay valid for up to 12 hours.`;
+  const search = new AbortController();
+  const warnings = kind !== "Group" && [referencesView(arn, search.signal), sessionsNotice(sessions, arn)];
+  try {
+    return await confirmDeletion(
+      kind.toLowerCase(),
+      name,
+      preparations,
+      iamCall(`Delete${kind}`, owner),
+      warnings,
+    );
+  } finally {
+    search.abort();
+  }
 }
 
 /** @param {string} PolicyArn */

@@ -8,7 +8,7 @@ import { button, load, notice } from "../../shared/ui.js";
 import { iam, session, xmlText } from "../api.js";
 import { confirmChange, iamCall, settle } from "../keys/calls.js";
 import { requireJson, requireUnchanged } from "../keys/policy-text.js";
-import { findings, policyEditor } from "../keys/policy-views.js";
+import { deletedPrincipalsNotice, findings, policyEditor } from "../keys/policy-views.js";
 import { documentAt, listAll, managedDocument } from "./principals.js";
 
 const POLICY_VERSIONS_MAX = 5;
@@ -76,6 +76,7 @@ async function documentEditor(type, read) {
   const element = h(
     "div",
     { class: "stack tight" },
+    deletedPrincipalsNotice(stored.policy, text),
     field(type === "trust" ? "Trust policy" : "Policy document", text),
     h("div", {}, button("Check policy", check, { small: true })),
     result,

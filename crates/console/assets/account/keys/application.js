@@ -18,6 +18,7 @@ import { keyIn, otherRegionsOf } from "./copies.js";
 import { labelOf, useActions } from "./model.js";
 import { chips, crumbsBelow, formPart, wideFact } from "./parts.js";
 import { Plan } from "./plan.js";
+import { withoutDeleted } from "./policy-text.js";
 import { review } from "./tabs/policy.js";
 
 /** The actions of each half of a key usage. @type {Record<string, RegExp>} */
@@ -194,7 +195,7 @@ function accessCheck(key, name, actions, others) {
   const arn = `arn:aws:iam::${session().account}:user/${name}`;
   const addToKeyPolicy = async () => {
     const policy = await policyOf(key.KeyId);
-    const parsed = JSON.parse(policy);
+    const parsed = JSON.parse(withoutDeleted(policy));
     const added = { Effect: "Allow", Principal: { AWS: arn }, Action: actions, Resource: "*" };
     const next = JSON.stringify({ ...parsed, Statement: [parsed.Statement, added].flat() }, null, 2);
     if (await review(key, { policy }, next)) await view.reload();

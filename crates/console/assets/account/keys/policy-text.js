@@ -107,6 +107,48 @@ export function otherKeysIn(policy, arn) {
   });
 }
 
+/**
+ * Returns the users, roles, sessions and accounts that a policy names.
+ * @param {string} policy
+ * @returns {string[]}
+ */
+export function principalsOf(policy) {
+  return statementsOf(policy).flatMap((statement) =>
+    [(statement.Principal ?? statement.NotPrincipal)?.AWS ?? []].flat(),
+  );
+}
+
+/**
+ * Returns the deleted users and roles in a stored policy, which has their unique ids in place of their names.
+ * @param {string} stored
+ */
+export function deletedPrincipalsOf(stored) {
+  const isDeleted = (/** @type {string} */ name) =>
+    /^(arn:.*:assumed-role\/)?A(IDA|ROA)[A-Z0-9]{17}(\/|$)/.test(name);
+  return [...new Set(principalsOf(stored).filter(isDeleted))];
+}
+
+/**
+ * Removes principals that no longer exist. The policy then decides every call as before, and can be saved again.
+ * @param {string} policy
+ * @param {string[]} deleted Defaults to those of `policy`, which must then be a stored one.
+ */
+export function withoutDeleted(policy, deleted = deletedPrincipalsOf(policy)) {
+  if (!principalsOf(policy).some((name) => deleted.includes(name))) return policy;
+  const Statement = statementsOf(policy).flatMap((statement) => {
+    const element = statement.Principal ? "Principal" : "NotPrincipal";
+    const { AWS = [], ...others } = Object(statement[element]);
+    const names = [AWS].flat();
+    const kept = names.filter((name) => !deleted.includes(name));
+    if (kept.length === names.length) return [statement];
+    const rest = { ...(kept.length > 0 && { AWS: kept }), ...others };
+    if (Object.keys(rest).length > 0) return [{ ...statement, [element]: rest }];
+    // A statement for nobody has no effect, and one that exempts nobody applies to everyone.
+    return element === "Principal" ? [] : [{ ...statement, NotPrincipal: undefined, Principal: "*" }];
+  });
+  return JSON.stringify({ ...JSON.parse(policy), Statement }, null, 2);
+}
+
 const ADMINISTRATOR_ACTIONS = [
   "Create*",
   "Describe*",

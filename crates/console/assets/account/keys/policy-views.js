@@ -5,11 +5,11 @@ import { h } from "../../shared/dom.js";
 import { messageOf } from "../../shared/errors.js";
 import { textarea } from "../../shared/forms.js";
 import { table } from "../../shared/table.js";
-import { badge, notice } from "../../shared/ui.js";
+import { badge, button, notice } from "../../shared/ui.js";
 import { iam, xmlList, xmlText } from "../api.js";
 import { settle } from "./calls.js";
 import { chips, none, principalName } from "./parts.js";
-import { fitPolicy, otherKeysIn } from "./policy-text.js";
+import { deletedPrincipalsOf, fitPolicy, otherKeysIn, requireJson, withoutDeleted } from "./policy-text.js";
 
 /** @param {string} value */
 export function policyEditor(value) {
@@ -20,6 +20,34 @@ export function policyEditor(value) {
     required: true,
     wrap: "off",
   });
+}
+
+/**
+ * Offers to remove the deleted users and roles from an editor's policy, if the stored one has any.
+ * @param {string} stored
+ * @param {HTMLTextAreaElement} text
+ */
+export function deletedPrincipalsNotice(stored, text) {
+  const deleted = deletedPrincipalsOf(stored);
+  if (deleted.length === 0) return undefined;
+  const remove = () => {
+    requireJson(text.value);
+    text.value = withoutDeleted(text.value, deleted);
+    text.dispatchEvent(new Event("input", { bubbles: true }));
+    view.remove();
+    text.focus();
+  };
+  const view = notice(
+    "warning",
+    "This policy names deleted users or roles",
+    h(
+      "p",
+      {},
+      `It cannot be saved while it has ${deleted.join(", ")}. Removing them changes nobody's access.`,
+    ),
+    h("div", {}, button("Remove deleted principals", remove, { small: true })),
+  );
+  return view;
 }
 
 /** @typedef {Record<string, unknown>} Statement */

@@ -14,7 +14,7 @@ import { session } from "../../api.js";
 import { aliasesOf, call, commandsOf, describeKey, policyOf, settle, tagsOf } from "../calls.js";
 import { keyIn, otherRegionsOf, policyIn, policyStep } from "../copies.js";
 import { aliasStep, Plan } from "../plan.js";
-import { isSamePolicy } from "../policy-text.js";
+import { isSamePolicy, withoutDeleted } from "../policy-text.js";
 
 /**
  * A step that removes one difference. One with a `warning` is made only if the user chooses it.
@@ -73,9 +73,9 @@ const CHANGES = {
   },
   async policy(key, KeyId, region) {
     const [here, there] = await Promise.all([policyOf(key.KeyId), policyOf(KeyId, region)]);
-    const wanted = policyIn(key, region, here);
-    if (isSamePolicy(wanted, there)) return [];
-    const step = policyStep(key, region, here, there);
+    const wanted = policyIn(key, region, withoutDeleted(here));
+    if (isSamePolicy(wanted, withoutDeleted(there))) return [];
+    const step = policyStep(key, region, withoutDeleted(here), there);
     const send = async () => {
       if (isSamePolicy(await policyOf(key.KeyId), here)) return step.send();
       throw new Error(

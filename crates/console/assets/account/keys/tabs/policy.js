@@ -15,7 +15,13 @@ import { keyIn, otherCopies, policyIn, policyStep, unlessLinked } from "../copie
 import { wideFact } from "../parts.js";
 import { Plan } from "../plan.js";
 import { fitPolicy, requireJson, requireUnchanged } from "../policy-text.js";
-import { findings, otherKeysNotice, policyEditor, statementsTable } from "../policy-views.js";
+import {
+  deletedPrincipalsNotice,
+  findings,
+  otherKeysNotice,
+  policyEditor,
+  statementsTable,
+} from "../policy-views.js";
 
 /** @type {Tab} */
 export async function policyTab(key) {
@@ -69,6 +75,7 @@ export async function policyTab(key) {
         { title: "Edit key policy" },
         form(
           { submit: "Review changes", onSubmit, secondary: cancel },
+          deletedPrincipalsNotice(policy, text),
           field("Policy document", text, {
             hint: "Nothing is saved until you have reviewed the differences.",
           }),

@@ -26,7 +26,7 @@ import { keyIn, policyIn, requireSessionIn } from "../copies.js";
 import { regionsOf } from "../model.js";
 import { chips, lastUse, none, regionLink, shortId, stateBadge } from "../parts.js";
 import { aliasStep, Plan, replicaStep } from "../plan.js";
-import { fitPolicy } from "../policy-text.js";
+import { fitPolicy, withoutDeleted } from "../policy-text.js";
 import { alignCopies } from "./align-copies.js";
 import { copiesDiagram } from "./copies-diagram.js";
 
@@ -233,7 +233,7 @@ async function replicate(key, primary, free) {
   const onSubmit = async (/** @type {AbortSignal} */ signal) => {
     if (copy.aliases.input.checked && aliases.value?.length) await requireSessionIn([region.value]);
     // The replica must not get access that the primary has revoked since this tab was opened.
-    if (copy.policy.input.checked) latestPolicy = await policyOf(key.KeyId, primary.region);
+    if (copy.policy.input.checked) latestPolicy = withoutDeleted(await policyOf(key.KeyId, primary.region));
     await plan.run(signal);
   };
   const created = await formDialog(
