@@ -12,6 +12,7 @@ import {
   dialog,
   duringCall,
   equivalentCommand,
+  eventually,
   openTab,
   recordCalls,
   row,
@@ -20,7 +21,7 @@ import {
   visit,
 } from "./keys-actions.js";
 
-await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
+await scenario(async ({ input, page, newPage, step, check, signIn, aws, problems }) => {
   const { account } = input.cluster;
   const describe = async (KeyId) => (await aws.kms("DescribeKey", { KeyId })).KeyMetadata;
   await signIn(page, { path: "#/keys" });
@@ -336,6 +337,77 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws }) => {
       await button(card(page, title), "Next").click();
     await control(page, "Key policy").fill(denying(other.Arn));
     await see(page, finding);
+  });
+
+  await step(
+    "keeps the wizard's choices when the key spec changes, or names those that it drops",
+    async () => {
+      const radio = (name) => page.getByRole("radio", { name });
+      const changeSpec = async (purpose, spec) => {
+        await button(page, "Previous").click();
+        await radio(purpose).check();
+        await control(page, "Key spec").selectOption(spec);
+        await button(page, "Next").click();
+      };
+      await visit(page, "#/keys/create");
+      await button(page, "Next").click();
+      await radio("Multi-Region key").check();
+      await page.getByRole("checkbox", { name: /^Rotate the key material/ }).check();
+      await changeSpec("Sign and verify", "ECC_NIST_P256");
+      await see(page, "automatic rotation is off");
+      await radio("Import it").check();
+      await changeSpec("Sign and verify", "ECC_NIST_P384");
+      for (const name of ["Import it", "Multi-Region key"]) assert.ok(await radio(name).isChecked(), name);
+      await changeSpec("Sign and verify", "ML_DSA_44");
+      await see(page, "ML_DSA_44 keys cannot be imported");
+      assert.ok(await radio("Import it").isDisabled());
+      await check(page, "create-dropped-choice");
+      for (const title of ["Origin and regions", "Alias and tags", "Permissions"])
+        await button(card(page, title), "Next").click();
+      for (const fact of ["Generated", "Multi-Region"])
+        await see(card(page, "Review").getByRole("definition"), fact);
+    },
+  );
+
+  await step("keeps an edited policy until it is saved or canceled", async () => {
+    const KeyId = await createKey(aws);
+    const editor = page.getByRole("textbox", { name: "Policy document" });
+    await visit(page, `#/keys/${KeyId}`);
+    await button(page, "Edit policy").click();
+    const original = await editor.inputValue();
+    const draft = original.replace("key-default-1", "my-draft");
+    await editor.fill(draft);
+    await openTab(page, "Grants");
+    await aws.kms("PutKeyPolicy", { KeyId, Policy: original.replace("key-default-1", "theirs") });
+    await openTab(page, "Key policy");
+    assert.equal(await editor.inputValue(), draft);
+    await page.evaluate(() => void setTimeout(() => location.reload()));
+    await eventually(
+      async () => problems,
+      ({ length }) => length > 0,
+    );
+    assert.match(problems.pop(), /^unexpected beforeunload/);
+    await visit(page, "#/keys");
+    await visit(page, `#/keys/${KeyId}`);
+    await see(page, "Your unsaved changes were kept");
+    await check(page, "policy-draft");
+    await button(page, "Review changes").click();
+    await button(page, "Save policy").click();
+    await see(page, "changed while you were editing");
+    await submit(page, "Cancel");
+    await button(page, "Cancel").click();
+    await see(card(page, "Policy document"), "theirs");
+
+    await visit(page, "#/identities/users/intern");
+    await button(page, "Edit").click();
+    await editor.fill("{ unfinished");
+    await page.keyboard.press("Escape");
+    await page.locator("dialog").waitFor({ state: "detached" });
+    await button(page, "Edit").click();
+    assert.equal(await editor.inputValue(), "{ unfinished");
+    await submit(page, "Cancel");
+    await page.reload();
+    await settled(page);
   });
 
   await step("formats and compares policies without changing their values", async () => {

@@ -1,6 +1,7 @@
 // The current session, which all of this origin's tabs share.
 
 /** @import { Credentials, Signer } from "./sigv4.js" */
+import { reloadWithoutDrafts } from "../shared/forms.js";
 import { serverNow } from "./clock.js";
 import { config, regions } from "./config.js";
 import { signerFor } from "./sigv4.js";
@@ -37,7 +38,7 @@ const otherTabs = new BroadcastChannel("concord-session");
 otherTabs.onmessage = async () => {
   const stored = await readSession();
   if (stored) adopt(stored);
-  else if (current) location.reload();
+  else if (current) reloadWithoutDrafts();
 };
 
 /** Returns the session, which may have ended. Pages are shown only after a sign-in. */
@@ -56,7 +57,7 @@ export function nextSignIn() {
 /** @param {Session} next */
 function adopt(next) {
   // The page on display belongs to the previous identity, and so do its unfinished calls.
-  if (current && current.arn !== next.arn) return location.reload();
+  if (current && current.arn !== next.arn) return reloadWithoutDrafts();
   current = next;
   announceSession();
 }
@@ -146,5 +147,5 @@ export function useForIam(signer) {
 export async function signOut() {
   await deleteSession();
   otherTabs.postMessage("signed out");
-  location.reload();
+  reloadWithoutDrafts();
 }

@@ -41,13 +41,16 @@ function open({ title, wide }, content) {
 
 /**
  * Shows a form until `onSubmit` succeeds or the user cancels, and returns whether it succeeded.
- * @param {Frame & { submit: Child, danger?: boolean, typeToConfirm?: string,
+ * @param {Frame & { submit: Child, danger?: boolean, typeToConfirm?: string, onCancel?: () => void,
  *   onSubmit: (signal: AbortSignal) => unknown }} options
  *   With `typeToConfirm`, the user must type that text before submitting. The signal is aborted when the dialog
- *   closes, after which `onSubmit` must start no further change.
+ *   closes, after which `onSubmit` must start no further change. Only the Cancel button calls `onCancel`.
  * @param {...Child} children
  */
-export async function formDialog({ submit, danger, typeToConfirm, onSubmit, ...frame }, ...children) {
+export async function formDialog(
+  { submit, danger, typeToConfirm, onSubmit, onCancel, ...frame },
+  ...children
+) {
   /** @type {Promise<boolean> | boolean} */
   let succeeded = false;
   const closing = new AbortController();
@@ -66,7 +69,10 @@ export async function formDialog({ submit, danger, typeToConfirm, onSubmit, ...f
     }
     dialog.close();
   };
-  const secondary = button("Cancel", () => dialog.close());
+  const secondary = button("Cancel", () => {
+    onCancel?.();
+    dialog.close();
+  });
   const confirmation = typeToConfirm !== undefined && confirmationField(typeToConfirm);
   const { dialog, closed } = open(
     frame,

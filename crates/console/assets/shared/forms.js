@@ -187,3 +187,17 @@ export function form({ submit, danger, onSubmit, secondary }, ...children) {
   });
   return element;
 }
+
+/**
+ * Edits that have not been saved, with the text that each began from, by the name of what they edit. They outlast
+ * their editors, but not the tab.
+ * @type {Map<string, { base: string, text: string }>}
+ */
+export const drafts = new Map();
+addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
+
+/** Reloads the page without asking about drafts, which belong to a session that has ended. */
+export function reloadWithoutDrafts() {
+  drafts.clear();
+  location.reload();
+}

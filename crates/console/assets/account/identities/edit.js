@@ -8,7 +8,7 @@ import { button, load, notice } from "../../shared/ui.js";
 import { iam, session, xmlText } from "../api.js";
 import { confirmChange, iamCall, settle } from "../keys/calls.js";
 import { requireJson, requireUnchanged } from "../keys/policy-text.js";
-import { deletedPrincipalsNotice, findings, policyEditor } from "../keys/policy-views.js";
+import { deletedPrincipalsNotice, draftEditor, findings } from "../keys/policy-views.js";
 import { documentAt, listAll, managedDocument } from "./principals.js";
 
 const POLICY_VERSIONS_MAX = 5;
@@ -32,15 +32,15 @@ export function allowing(statement) {
  * Returns an editor that can check its policy, and compare it with the stored one. Its `validate` throws if someone
  * else has changed the stored policy since the user saw it.
  * @param {"identity" | "trust"} type
+ * @param {string} name Identifies the policy's draft.
  * @param {() => Promise<string>} [read] Fetches the stored policy. Absent for a new one.
  */
-async function documentEditor(type, read) {
+async function documentEditor(type, name, read) {
   const example =
     type === "trust"
       ? { Principal: { AWS: session().principalArn }, Action: "sts:AssumeRole" }
       : { Action: ["kms:ListKeys", "kms:ListAliases"], Resource: "*" };
-  const stored = { policy: read ? await read() : allowing(example) };
-  const text = policyEditor(formatPolicy(stored.policy));
+  const { text, stored, restored, discard } = draftEditor(name, read ? await read() : allowing(example));
   text.rows = 14;
   const value = () => {
     requireJson(text.value);
@@ -76,13 +76,14 @@ async function documentEditor(type, read) {
   const element = h(
     "div",
     { class: "stack tight" },
+    restored,
     deletedPrincipalsNotice(stored.policy, text),
     field(type === "trust" ? "Trust policy" : "Policy document", text),
     h("div", {}, button("Check policy", check, { small: true })),
     result,
     conflict,
   );
-  return { element, value, validate };
+  return { element, value, validate, discard };
 }
 
 /**
@@ -93,7 +94,8 @@ export async function create(kind) {
   const name = nameInput(kind);
   const description = input({ maxlength: 1000 });
   const editor =
-    (kind === "Role" || kind === "Policy") && (await documentEditor(kind === "Role" ? "trust" : "identity"));
+    (kind === "Role" || kind === "Policy") &&
+    (await documentEditor(kind === "Role" ? "trust" : "identity", `new ${kind}`));
   const title = `Create ${kind.toLowerCase()}`;
   const request = () => ({
     [`${kind}Name`]: name.value,
@@ -101,7 +103,13 @@ export async function create(kind) {
     ...(editor && { [kind === "Role" ? "AssumeRolePolicyDocument" : "PolicyDocument"]: editor.value() }),
   });
   const created = await confirmChange(
-    { title, submit: title, done: `The ${kind.toLowerCase()} was created.`, wide: !!editor },
+    {
+      title,
+      submit: title,
+      done: `The ${kind.toLowerCase()} was created.`,
+      wide: !!editor,
+      discard: editor ? editor.discard : undefined,
+    },
     () => [iamCall(`Create${kind}`, request())],
     field("Name", name, { hint: NAME_HINT }),
     editor && [field("Description", description, { optional: true }), editor.element],
@@ -118,7 +126,7 @@ const SAVE = { submit: "Save policy", done: "The policy was saved.", wide: true 
  */
 export async function editInlinePolicy({ kind, name }, policy) {
   const owner = { [`${kind}Name`]: name };
-  const editor = await documentEditor("identity", policy?.read);
+  const editor = await documentEditor("identity", `${kind}/${name}/${policy?.name ?? ""}`, policy?.read);
   const newName = nameInput("Policy");
   const validate = async () => {
     if (policy) return editor.validate();
@@ -129,7 +137,12 @@ export async function editInlinePolicy({ kind, name }, policy) {
     }
   };
   return confirmChange(
-    { ...SAVE, title: policy ? "Edit inline policy" : "Add inline policy", validate },
+    {
+      ...SAVE,
+      title: policy ? "Edit inline policy" : "Add inline policy",
+      validate,
+      discard: editor.discard,
+    },
     () => [
       iamCall(`Put${kind}Policy`, {
         ...owner,
@@ -145,9 +158,9 @@ export async function editInlinePolicy({ kind, name }, policy) {
 /** @param {string} RoleName */
 export async function editTrustPolicy(RoleName) {
   const read = async () => documentAt(await iam("GetRole", { RoleName }), "Role/AssumeRolePolicyDocument");
-  const editor = await documentEditor("trust", read);
+  const editor = await documentEditor("trust", `trust ${RoleName}`, read);
   return confirmChange(
-    { ...SAVE, title: "Edit trust policy", validate: editor.validate },
+    { ...SAVE, title: "Edit trust policy", validate: editor.validate, discard: editor.discard },
     () => [iamCall("UpdateAssumeRolePolicy", { RoleName, PolicyDocument: editor.value() })],
     h(
       "p",
@@ -172,7 +185,7 @@ export async function unusedVersions(PolicyArn) {
 /** @param {string} PolicyArn */
 export async function editManagedPolicy(PolicyArn) {
   const [editor, unused] = await Promise.all([
-    documentEditor("identity", () => managedDocument(PolicyArn)),
+    documentEditor("identity", PolicyArn, () => managedDocument(PolicyArn)),
     unusedVersions(PolicyArn),
   ]);
   const oldest = unused.length + 1 >= POLICY_VERSIONS_MAX && unused[0];
@@ -194,7 +207,7 @@ export async function editManagedPolicy(PolicyArn) {
     return [{ ...save, send, command: `${prune.command}\n${save.command}` }];
   };
   return confirmChange(
-    { ...SAVE, title: "Edit policy", validate: editor.validate },
+    { ...SAVE, title: "Edit policy", validate: editor.validate, discard: editor.discard },
     calls,
     h("p", {}, "The new version applies at once to every identity that has this policy."),
     oldest &&

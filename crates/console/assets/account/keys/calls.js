@@ -137,12 +137,13 @@ export function progressText(done, rest) {
 /**
  * Opens a dialog that sends calls in order. Resolves to whether they all succeeded.
  * @param {{ title: string, submit: string, done: string, danger?: boolean, wide?: boolean,
- *   typeToConfirm?: string, validate?: () => unknown }} options `validate` throws to reject the form.
+ *   typeToConfirm?: string, validate?: () => unknown, discard?: () => void }} options `validate` throws to reject the
+ *   form. `discard` drops its draft, after a success or the Cancel button.
  * @param {() => (Call & { label?: string })[]} calls Builds the calls from the dialog's current values. If there
  *   can be several, each needs a label.
  * @param {...Child} children
  */
-export async function confirmChange({ done, validate, ...options }, calls, ...children) {
+export async function confirmChange({ done, validate, discard, ...options }, calls, ...children) {
   const progress = h("div", { role: "status", hidden: true });
   let partial = "";
   /** @type {(send: Send, signal: AbortSignal) => Promise<void>} */
@@ -163,7 +164,13 @@ export async function confirmChange({ done, validate, ...options }, calls, ...ch
       }
     }
   };
-  const changed = await changeDialog({ ...options, onSubmit }, ...children, progress, commandsOf(calls));
+  const changed = await changeDialog(
+    { ...options, onSubmit, onCancel: discard },
+    ...children,
+    progress,
+    commandsOf(calls),
+  );
+  if (changed) discard?.();
   if (changed) toast(done);
   else if (partial) toast(partial, "danger");
   return changed;

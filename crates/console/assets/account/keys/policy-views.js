@@ -3,7 +3,8 @@
 /** @import { Child } from "../../shared/dom.js" */
 import { h } from "../../shared/dom.js";
 import { messageOf } from "../../shared/errors.js";
-import { textarea } from "../../shared/forms.js";
+import { drafts, textarea } from "../../shared/forms.js";
+import { formatPolicy } from "../../shared/policy-diff.js";
 import { table } from "../../shared/table.js";
 import { badge, button, notice } from "../../shared/ui.js";
 import { iam, xmlList, xmlText } from "../api.js";
@@ -20,6 +21,31 @@ export function policyEditor(value) {
     required: true,
     wrap: "off",
   });
+}
+
+/**
+ * Returns an editor that continues the user's unsaved edits of a policy, and keeps them until `discard`.
+ * @param {string} name Identifies the policy.
+ * @param {string} policy
+ */
+export function draftEditor(name, policy) {
+  const draft = drafts.get(name);
+  // A draft keeps its base, so that saving it still detects what others have changed since.
+  let base = draft?.base ?? policy;
+  const stored = { policy: base };
+  const text = policyEditor(draft?.text ?? formatPolicy(policy));
+  const discard = () => void drafts.delete(name);
+  text.addEventListener("input", () => {
+    if (text.value !== formatPolicy(stored.policy)) {
+      drafts.set(name, { base, text: text.value });
+      return;
+    }
+    base = stored.policy;
+    discard();
+  });
+  const restored =
+    draft && notice("info", "Your unsaved changes were kept", h("p", {}, "Cancel discards them."));
+  return { text, stored, restored, discard };
 }
 
 /**

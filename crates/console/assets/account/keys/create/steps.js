@@ -72,12 +72,12 @@ function storeChooser() {
 }
 
 /**
- * The origins, regions and rotation that are offered depend on the kind of key.
- * @param {KeyKind} kind
+ * The origins and the rotation that are offered depend on the key spec, which `setSpec` gives. It keeps every choice
+ * that the spec allows, and names the others.
  * @param {Partners} partners
  */
-export function originStep({ KeySpec }, partners) {
-  const symmetric = KeySpec === SYMMETRIC;
+export function originStep(partners) {
+  let symmetric = true;
   const origin = choices(
     "Where does the key material come from?",
     [
@@ -90,13 +90,11 @@ export function originStep({ KeySpec }, partners) {
         value: "EXTERNAL",
         label: "Import it",
         hint: "You import your own material after this wizard, and keep a copy. Not for post-quantum keys.",
-        disabled: KeySpec.startsWith("ML_"),
       },
       {
         value: "store",
         label: "Custom key store",
         hint: "Your HSMs or your key manager hold the material. Only for symmetric encryption.",
-        disabled: !symmetric,
       },
     ],
     { value: "AWS_KMS", onchange: update },
@@ -144,11 +142,33 @@ export function originStep({ KeySpec }, partners) {
     parts.placement.hidden = !parts.placement.hasChildNodes();
   }
 
+  const dropped = h("div", { role: "status" });
+  const rotates = () => !parts.rotate.hidden && rotate.input.checked;
+
+  /** @param {string} KeySpec */
+  function setSpec(KeySpec) {
+    const rotated = rotates();
+    symmetric = KeySpec === SYMMETRIC;
+    const refused = [KeySpec.startsWith("ML_") && "EXTERNAL", !symmetric && "store"];
+    const lost = refused.includes(origin.value) && (inStore() ? "be in a custom key store" : "be imported");
+    if (lost) origin.value = "AWS_KMS";
+    for (const radio of origin.querySelectorAll("input")) {
+      radio.disabled = refused.includes(radio.value);
+      radio.checked = radio.value === origin.value;
+    }
+    update();
+    const text = lost
+      ? `${KeySpec} keys cannot ${lost}, so the origin is now “Generate it”.`
+      : rotated && !symmetric && `${KeySpec} keys cannot rotate, so automatic rotation is off.`;
+    fill(dropped, text && notice("warning", "The key spec has changed a choice", h("p", {}, text)));
+    dropped.hidden = !text;
+  }
+
   replicas.element.addEventListener("change", update);
   update();
   return {
-    KeySpec,
-    content: [origin, ...Object.values(parts)],
+    setSpec,
+    content: [dropped, origin, ...Object.values(parts)],
     validate() {
       if (inStore() && !store.values().Origin)
         throw new Error("Choose a connected key store, or another origin.");
@@ -158,7 +178,7 @@ export function originStep({ KeySpec }, partners) {
       inStore() ? store.values() : { Origin: origin.value, MultiRegion: multiRegion() || undefined },
     replicas: chosenReplicas,
     placement: place,
-    rotate: () => !parts.rotate.hidden && rotate.input.checked,
+    rotate: rotates,
   };
 }
 

@@ -23,7 +23,7 @@ const TITLES = ["Purpose", "Origin and regions", "Alias and tags", "Permissions"
 export async function wizardPage({ signal }) {
   const partners = await loadPartners(signal);
   const purpose = purposeStep();
-  let origin = originStep(purpose.kind(), partners);
+  const origin = originStep(partners);
   const labels = labelsStep();
   /** @type {ReturnType<typeof permissionsStep> | undefined} */
   let permissions;
@@ -104,7 +104,7 @@ export async function wizardPage({ signal }) {
   const stages = [
     () => purpose,
     () => {
-      if (origin.KeySpec !== purpose.kind().KeySpec) origin = originStep(purpose.kind(), partners);
+      origin.setSpec(purpose.kind().KeySpec);
       return origin;
     },
     () => ({

@@ -6,7 +6,7 @@
 import { formDialog, infoDialog } from "../../../shared/dialog.js";
 import { fill, h } from "../../../shared/dom.js";
 import { ApiError } from "../../../shared/errors.js";
-import { checkbox, field, form } from "../../../shared/forms.js";
+import { checkbox, drafts, field, form } from "../../../shared/forms.js";
 import { diffView, formatPolicy } from "../../../shared/policy-diff.js";
 import { button, card, codeBlock, command, load, notice, toast } from "../../../shared/ui.js";
 import { awsCommand, kms, session } from "../../api.js";
@@ -17,9 +17,9 @@ import { Plan } from "../plan.js";
 import { fitPolicy, requireJson, requireUnchanged } from "../policy-text.js";
 import {
   deletedPrincipalsNotice,
+  draftEditor,
   findings,
   otherKeysNotice,
-  policyEditor,
   statementsTable,
 } from "../policy-views.js";
 
@@ -54,10 +54,10 @@ export async function policyTab(key) {
 
   /** @param {string} policy */
   function editor(policy) {
-    const stored = { policy };
-    const text = policyEditor(formatPolicy(policy));
+    const { text, stored, restored, discard } = draftEditor(key.arn, policy);
     const reviewAndSave = async () => {
       if (!(await review(key, stored, text.value))) return;
+      discard();
       toast("The key policy was saved.");
       // The new policy may no longer let the caller read it.
       view(await policyOf(key.KeyId).catch(() => text.value)).focus();
@@ -68,13 +68,17 @@ export async function policyTab(key) {
         throw new Error("The policy has no changes.");
       void reviewAndSave();
     };
-    const cancel = button("Cancel", () => view(stored.policy).focus());
+    const cancel = button("Cancel", async () => {
+      discard();
+      view(await policyOf(key.KeyId).catch(() => policy)).focus();
+    });
     fill(
       panel,
       card(
         { title: "Edit key policy" },
         form(
           { submit: "Review changes", onSubmit, secondary: cancel },
+          restored,
           deletedPrincipalsNotice(policy, text),
           field("Policy document", text, {
             hint: "Nothing is saved until you have reviewed the differences.",
@@ -86,7 +90,9 @@ export async function policyTab(key) {
     text.focus();
   }
 
-  view(await policyOf(key.KeyId));
+  const policy = await policyOf(key.KeyId);
+  if (drafts.has(key.arn)) editor(policy);
+  else view(policy);
   return panel;
 }
 
