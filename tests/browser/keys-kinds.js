@@ -24,6 +24,7 @@ import {
   dialog,
   equivalentCommand,
   eventually,
+  importMaterial,
   keyAction,
   openTab,
   recordCalls,
@@ -99,6 +100,7 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     await check(page, "delete-material");
     await submit(page, "Delete key material");
     await see(page, "This key needs key material");
+    await see(page, "was deleted on");
     await openTab(page, "Rotation");
     await check(page, "rotation-imported");
     await page.getByRole("link", { name: "Import", exact: true }).click();
@@ -115,6 +117,70 @@ await scenario(async ({ input, page, step, check, signIn, aws }) => {
     await control(page, "Format").selectOption("base64");
     await control(page, "Key material").fill(randomBytes(32).toString("base64"));
     await clickUntil("Import key material", "Pending rotation");
+  });
+
+  await step("renews the material that expires, and tells expired material from none", async () => {
+    const KeyId = await createKey(aws, { Origin: "EXTERNAL" });
+    const [old, current] = [randomBytes(32), randomBytes(32)];
+    const inDays = (days) => Math.floor(Date.now() / 60_000) * 60 + days * 86_400;
+    const expires = page.getByRole("checkbox", { name: "The key material expires" });
+    const enter = async (material, days) => {
+      await control(page, "Format").selectOption("hex");
+      await control(page, "Key material").fill(material.toString("hex"));
+      assert.ok(await expires.isChecked(), "renewing would remove the expiry");
+      await control(page, "Expiry in your local time").fill(
+        new Date(inDays(days) * 1000).toISOString().slice(0, 16),
+      );
+    };
+    await visit(page, `#/keys/${KeyId}`);
+    await see(page, "This key needs key material");
+    assert.equal(await page.getByRole("link", { name: "Import it again" }).count(), 0);
+
+    const oldId = await importMaterial(aws, KeyId, old, {
+      ValidTo: inDays(3),
+      KeyMaterialDescription: "first batch",
+    });
+    const currentId = await importMaterial(aws, KeyId, current, { ImportType: "NEW_KEY_MATERIAL" });
+    await aws.kms("RotateKeyOnDemand", { KeyId });
+    await eventually(
+      () => describe(KeyId),
+      (key) => key.CurrentKeyMaterialId === currentId,
+    );
+    await visit(page, `#/keys/${KeyId}/import`);
+    assert.ok(await page.getByRole("radio", { name: "The same material again" }).isChecked());
+    await visit(page, `#/keys/${KeyId}/rotation`);
+    await page.getByRole("link", { name: "Import new material" }).click();
+    assert.ok(await page.getByRole("radio", { name: "New material" }).isChecked());
+
+    await visit(page, `#/keys/${KeyId}`);
+    await see(page, `${oldId.slice(-6)} (first batch) expires on`);
+    await page.getByRole("link", { name: "Import it again" }).click();
+    await enter(randomBytes(32), 100);
+    await check(page, "import-again");
+    await clickUntil("Import key material", "does not match the specified");
+    await enter(old, 100);
+    await button(page, "Import key material").click();
+    await shownKeyId(page);
+    assert.ok((await describe(KeyId)).ValidTo > inDays(99));
+
+    await eventually(
+      () => importMaterial(aws, KeyId, old, { ValidTo: Math.ceil(Date.now() / 1000) + 3 }),
+      Boolean,
+    );
+    await eventually(
+      () => aws.events("EventName", "DeleteExpiredKeyMaterial"),
+      ({ length }) => length > 0,
+    );
+    await visit(page, "#/keys");
+    await see(row(page, KeyId), "Needs its existing material");
+    await visit(page, `#/keys/${KeyId}/rotation`);
+    await see(page, "(first batch) expired on");
+    await see(row(page, "first batch"), "Expired");
+    await check(page, "key-expired");
+    await page.getByRole("link", { name: "Import it again" }).click();
+    await enter(old, 100);
+    await clickUntil("Import key material", "General configuration");
+    assert.equal((await describe(KeyId)).KeyState, "Enabled");
   });
 
   await step("imports an HMAC key, and computes MACs with it", async () => {

@@ -39,6 +39,7 @@ import { badge, copyable, dash, download, facts, jsonBlock, menu, notice, time, 
  * @property {{ ARN: string, type?: string, accountId?: string }[]} [resources]
  * @property {Record<string, any> | null} [requestParameters]
  * @property {Record<string, any> | null} [responseElements]
+ * @property {Record<string, any>} [serviceEventDetails]
  * @property {{ decidedBy?: string[], deniedAction?: string, deniedResource?: string, itemCount?: number }} [additionalEventData]
  *
  * @typedef {object} RecordOptions

@@ -258,6 +258,15 @@ export async function policyOf(KeyId, region) {
 }
 
 /**
+ * Returns all materials of a symmetric key. A key has fewer than one call can list.
+ * @param {string} KeyId
+ */
+export async function materialsOf(KeyId) {
+  const input = { KeyId, IncludeKeyMaterial: "ALL_KEY_MATERIAL", Limit: LIST_ENTRIES_MAX };
+  return (await kms("ListKeyRotations", input)).Rotations;
+}
+
+/**
  * The key that a page is about. A caller who may not describe a key can still have other permissions on it.
  * A stand-in can disable a protected key with imported material, but cannot describe it.
  * @typedef {object} Key

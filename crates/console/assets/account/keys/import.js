@@ -1,5 +1,6 @@
 // The page that imports key material, wrapped either by the browser or beforehand.
 
+/** @import { RotationsListEntry } from "../../../types/kms.js" */
 /** @import { Child } from "../../shared/dom.js" */
 /** @import { Page } from "../../shared/router.js" */
 /** @import { Key } from "./calls.js" */
@@ -8,9 +9,10 @@ import { fromBase64, toBase64 } from "../../shared/format.js";
 import { checkbox, choices, field, form, input, select } from "../../shared/forms.js";
 import { href, navigate } from "../../shared/router.js";
 import { button, card, codeBlock, download, linkButton, notice, page, time, toast } from "../../shared/ui.js";
-import { call, commandsOf, loadKey, stopIfCanceled } from "./calls.js";
+import { call, commandsOf, loadKey, materialsOf, settle, stopIfCanceled } from "./calls.js";
 import { labelOf, SYMMETRIC } from "./model.js";
-import { crumbsBelow, formPart, showPart } from "./parts.js";
+import { crumbsBelow, formPart, materialName, showPart } from "./parts.js";
+import { findRemovals, removalOf } from "./warnings.js";
 import { BROWSER_WRAPPING, decodeMaterial, describeSizes, materialSizes, wrapMaterial } from "./wrap.js";
 
 /** The longest import token and the longest wrapped material. */
@@ -176,11 +178,35 @@ function uploadSource({ KeyId, kind }) {
 }
 
 /**
+ * Describes the expiry that a material has or had, if any. Without an id, that is the key's earliest.
+ * @param {Key} key
+ * @param {Partial<RotationsListEntry>} material
+ * @returns {Promise<Child>}
+ */
+async function formerExpiry(key, { KeyMaterialId, ImportState, ValidTo }) {
+  const end = ImportState ? ValidTo : key.metadata?.ValidTo;
+  if (end !== undefined) return ["The present expiry is ", time(end), "."];
+  const isMissing = ImportState ? ImportState !== "IMPORTED" : key.metadata?.KeyState === "PendingImport";
+  const isFirst = key.kind.KeySpec === SYMMETRIC && !key.metadata?.CurrentKeyMaterialId;
+  const removal = isMissing && !isFirst ? removalOf(await findRemovals(key), KeyMaterialId) : undefined;
+  return removal?.isExpiry && ["The material expired on ", time(removal.time), "."];
+}
+
+/**
  * Returns the fields for the optional parameters of ImportKeyMaterial, and a function that reads them.
  * @param {Key} key
- * @param {string | undefined} KeyMaterialId The material to import again.
+ * @param {URLSearchParams} query `material` is the id of the material to import again, and `new` selects new material.
  */
-function importOptions({ kind, metadata }, KeyMaterialId) {
+async function importOptions(key, query) {
+  const { kind, metadata } = key;
+  const KeyMaterialId = query.get("material") ?? undefined;
+  const { value: materials } = KeyMaterialId ? await settle(materialsOf(key.KeyId)) : {};
+  // The address can have any text, so only a material that the key has is named.
+  const material = materials?.find((each) => each.KeyMaterialId === KeyMaterialId);
+  const former = await formerExpiry(key, material ?? { KeyMaterialId });
+  // Any bytes are accepted as new material, which would leave the key to expire or stay unusable.
+  const isRenewal =
+    !query.has("new") && (metadata?.KeyState === "PendingImport" || metadata?.ValidTo !== undefined);
   const symmetric = kind.KeySpec === SYMMETRIC;
   const isReplica = metadata?.MultiRegionConfiguration?.MultiRegionKeyType === "REPLICA";
   const hasChoice = symmetric && metadata?.CurrentKeyMaterialId !== undefined && !isReplica && !KeyMaterialId;
@@ -198,19 +224,25 @@ function importOptions({ kind, metadata }, KeyMaterialId) {
         hint: "Restores it, or changes its expiry.",
       },
     ],
-    { value: metadata?.KeyState === "PendingImport" ? "EXISTING_KEY_MATERIAL" : "NEW_KEY_MATERIAL" },
+    { value: isRenewal ? "EXISTING_KEY_MATERIAL" : "NEW_KEY_MATERIAL" },
   );
   const description = input({ maxlength: 256 });
-  const expires = checkbox(
-    "The key material expires",
-    {},
-    "The key is then unusable until you import the material again.",
-  );
+  const expires = checkbox("The key material expires", { checked: Boolean(former) }, [
+    "The key is then unusable until you import the material again. ",
+    former && [former, " Without a new expiry, the material never expires."],
+  ]);
   const date = input({ type: "datetime-local", required: true });
   const expiry = formPart(field("Expiry in your local time", date, { hint: "At most 365 days from now." }));
   expires.addEventListener("change", () => showPart(expiry, expires.input.checked));
-  showPart(expiry, false);
+  showPart(expiry, expires.input.checked);
   return {
+    target:
+      material &&
+      notice(
+        "info",
+        `${materialName(material)} is imported again`,
+        h("p", {}, "Only the same bytes are accepted."),
+      ),
     content: [
       hasChoice && type,
       symmetric && field("Material description", description, { optional: true }),
@@ -259,7 +291,7 @@ export async function importPage({ params, query, signal }) {
   }
   update();
 
-  const options = importOptions(key, query.get("material") ?? undefined);
+  const options = await importOptions(key, query);
   const onSubmit = async () => {
     const values = options.values();
     const wrapped = await source().wrapped();
@@ -285,6 +317,7 @@ export async function importPage({ params, query, signal }) {
       { title: "Material and wrapping" },
       form(
         { submit: "Import key material", onSubmit, secondary: linkButton("Cancel", href(["keys", KeyId])) },
+        options.target,
         method,
         browserPart,
         uploadPart,

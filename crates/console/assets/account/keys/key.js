@@ -16,6 +16,7 @@ import {
   errorView,
   facts,
   linkButton,
+  load,
   menu,
   notice,
   page,
@@ -36,7 +37,7 @@ import {
 } from "./model.js";
 import { KEYS_CRUMB, nameOf, none, regionLink, stateBadge, wideFact } from "./parts.js";
 import { cancelDeletion, deleteMaterial, disableKey, enableKey } from "./state-changes.js";
-import { lossWarning } from "./warnings.js";
+import { lossWarning, missingMaterials } from "./warnings.js";
 
 /** @typedef {(key: Key, query: URLSearchParams) => Child | Promise<Child>} Tab */
 
@@ -120,10 +121,10 @@ export async function keyPage({ params, query, signal }) {
       label: "Key details",
       selected: shown.find((tab) => tab.id === params.tab)?.id,
       onSelect: (id) => replaceAddress(href(["keys", key.KeyId, id])),
-      tabs: shown.map(({ id, label, load }) => ({
+      tabs: shown.map(({ id, label, load: loadTab }) => ({
         id,
         label,
-        render: async () => (await load())(key, query),
+        render: async () => (await loadTab())(key, query),
       })),
     }),
   );
@@ -248,6 +249,7 @@ function stateNotice(key, metadata) {
           "It cannot be used until you import its material in this region.",
           linkButton("Import key material", href(["keys", key.KeyId, "import"]), { icon: "upload" }),
         ),
+        load(() => missingMaterials(key)),
       );
     case "Unavailable":
       return notice(

@@ -82,6 +82,15 @@ export function shortId(id, what) {
 }
 
 /**
+ * Names a key material in a sentence.
+ * @param {{ KeyMaterialId?: string, KeyMaterialDescription?: string }} material
+ */
+export function materialName({ KeyMaterialId: id, KeyMaterialDescription: description }) {
+  if (!id) return "The material";
+  return `Material ${id.slice(0, 6)}…${id.slice(-6)}${description ? ` (${description})` : ""}`;
+}
+
+/**
  * Returns a principal's ARN without the part that names this account.
  * @param {string} principal
  */

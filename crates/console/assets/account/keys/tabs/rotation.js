@@ -15,6 +15,7 @@ import { call, confirmChange, PAGE_ROWS } from "../calls.js";
 import { labelOf, regionsOf } from "../model.js";
 import { formPart, none, shortId, showPart, stateBadge } from "../parts.js";
 import { deleteMaterial } from "../state-changes.js";
+import { findRemovals, removalOf } from "../warnings.js";
 
 /**
  * Returns the region that changes a multi-Region key's rotation, which is the primary's.
@@ -88,12 +89,30 @@ function materialColumns(key) {
   ];
   if (key.metadata?.Origin !== "EXTERNAL") return columns;
   /** @param {RotationsListEntry} material */
-  const action = ({ ImportState, KeyMaterialId = "" }) =>
-    ImportState === "IMPORTED"
-      ? button("Delete", async () => (await deleteMaterial(key, KeyMaterialId)) && refresh(), { small: true })
-      : h("a", { href: href(["keys", key.KeyId, "import"], { material: KeyMaterialId }) }, "Import");
+  const action = ({ ImportState, KeyMaterialId = "", ValidTo }) => {
+    const address = href(["keys", key.KeyId, "import"], { material: KeyMaterialId });
+    if (ImportState !== "IMPORTED") return h("a", { href: address }, "Import");
+    const remove = async () => (await deleteMaterial(key, KeyMaterialId)) && refresh();
+    return [
+      ValidTo !== undefined && [h("a", { href: address }, "Renew"), " "],
+      button("Delete", remove, { small: true }),
+    ];
+  };
+  /** @type {ReturnType<typeof findRemovals> | undefined} */
+  let removals;
+  /** @param {RotationsListEntry} material */
+  const importState = async ({ ImportState = "", KeyMaterialId }) => {
+    if (ImportState === "IMPORTED") return stateBadge(ImportState);
+    removals ??= findRemovals(key);
+    const removal = removalOf(await removals, KeyMaterialId);
+    if (!removal) return stateBadge(ImportState);
+    return [
+      badge(removal.isExpiry ? "Expired" : "Deleted", "danger"),
+      h("div", { class: "muted small" }, time(removal.time)),
+    ];
+  };
   columns.push(
-    { label: "Import state", cell: (material) => stateBadge(material.ImportState ?? "") },
+    { label: "Import state", cell: (material) => load(() => importState(material), { compact: true }) },
     { label: "Expires", cell: ({ ValidTo }) => (ValidTo ? time(ValidTo) : none()), class: "nowrap" },
     { label: "Actions", cell: action, class: "actions" },
   );
@@ -142,7 +161,7 @@ export function rotationTab(key) {
   };
   const actions = [
     imported
-      ? linkButton("Import new material", href(["keys", KeyId, "import"]), { icon: "upload" })
+      ? linkButton("Import new material", href(["keys", KeyId, "import"], { new: "yes" }), { icon: "upload" })
       : button(
           "Edit rotation",
           act(() => editRotation(key, status)),
