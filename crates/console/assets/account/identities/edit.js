@@ -184,11 +184,30 @@ export async function unusedVersions(PolicyArn) {
 
 /** @param {string} PolicyArn */
 export async function editManagedPolicy(PolicyArn) {
-  const [editor, unused] = await Promise.all([
+  /** The version that saving deletes, if the policy has no room for another. @type {string | undefined} */
+  let oldest;
+  const pruning = h("div", { role: "status" });
+  const readVersions = async () => {
+    const unused = await unusedVersions(PolicyArn);
+    oldest = unused.length + 1 >= POLICY_VERSIONS_MAX ? unused[0] : undefined;
+    fill(
+      pruning,
+      oldest &&
+        notice("info", `Saving deletes version ${oldest}`, `A policy keeps ${POLICY_VERSIONS_MAX} versions.`),
+    );
+    pruning.hidden = !oldest;
+  };
+  const [editor] = await Promise.all([
     documentEditor("identity", PolicyArn, () => managedDocument(PolicyArn)),
-    unusedVersions(PolicyArn),
+    readVersions(),
   ]);
-  const oldest = unused.length + 1 >= POLICY_VERSIONS_MAX && unused[0];
+  const validate = async () => {
+    const announced = oldest;
+    await readVersions();
+    await editor.validate();
+    if (oldest && oldest !== announced)
+      throw new Error(`The policy's versions have changed. Save again to delete version ${oldest}.`);
+  };
   const calls = () => {
     const save = iamCall("CreatePolicyVersion", {
       PolicyArn,
@@ -207,11 +226,10 @@ export async function editManagedPolicy(PolicyArn) {
     return [{ ...save, send, command: `${prune.command}\n${save.command}` }];
   };
   return confirmChange(
-    { ...SAVE, title: "Edit policy", validate: editor.validate, discard: editor.discard },
+    { ...SAVE, title: "Edit policy", validate, discard: editor.discard },
     calls,
     h("p", {}, "The new version applies at once to every identity that has this policy."),
-    oldest &&
-      notice("info", `Saving deletes version ${oldest}`, `A policy keeps ${POLICY_VERSIONS_MAX} versions.`),
+    pruning,
     editor.element,
   );
 }
