@@ -398,7 +398,8 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws, problems
     await button(page, "Cancel").click();
     await see(card(page, "Policy document"), "theirs");
 
-    await visit(page, "#/identities/users/intern");
+    await aws.createUser("drafter", policy({ Effect: "Allow", Action: "kms:Sign", Resource: "*" }));
+    await visit(page, "#/identities/users/drafter");
     await button(page, "Edit").click();
     await editor.fill("{ unfinished");
     await page.keyboard.press("Escape");
@@ -408,6 +409,40 @@ await scenario(async ({ input, page, newPage, step, check, signIn, aws, problems
     await submit(page, "Cancel");
     await page.reload();
     await settled(page);
+  });
+
+  await step("searches the policies of many keys in batches, and finds a role's sessions", async () => {
+    const root = { AWS: `arn:aws:iam::${account}:root` };
+    const trust = policy({ Effect: "Allow", Principal: root, Action: "sts:AssumeRole" });
+    await aws.iam("CreateRole", { RoleName: "nightly", AssumeRolePolicyDocument: JSON.stringify(trust) });
+    const manage = { Effect: "Allow", Principal: root, Action: "kms:*", Resource: "*" };
+    const deny = { Effect: "Deny", Action: "kms:Decrypt", Resource: "*" };
+    const NotPrincipal = { AWS: `arn:aws:sts::${account}:assumed-role/nightly/job` };
+    const KeyId = await createKey(aws, { Policy: JSON.stringify(policy(manage, { ...deny, NotPrincipal })) });
+    for (let round = 0; round < 10; round++)
+      await Promise.all(Array.from({ length: 20 }, () => createKey(aws)));
+
+    await visit(page, "#/identities/roles/nightly");
+    // The page was reloaded, so IAM needs the secret again.
+    await button(page, "Enter secret access key").click();
+    await control(dialog(page), "Secret access key").fill(input.cluster.admin.secretAccessKey);
+    await submit(page, "Continue");
+    await button(page, "Delete role").click();
+    await button(page, "Check more keys").click();
+    await button(page, "Check more keys").waitFor({ state: "detached" });
+    await see(dialog(page), KeyId);
+    // An earlier step has locked everyone out of one key.
+    await see(dialog(page), "1 could not be read");
+    await page.getByLabel(/to confirm/).fill("nightly");
+    await submit(page, "Delete role");
+
+    await visit(page, `#/keys/${KeyId}`);
+    await button(page, "Edit policy").click();
+    await button(page, "Remove deleted principals").click();
+    await button(page, "Review changes").click();
+    await submit(page, "Save policy");
+    const saved = JSON.parse((await aws.kms("GetKeyPolicy", { KeyId })).Policy);
+    assert.deepEqual(saved, policy(manage, { ...deny, Principal: "*" }));
   });
 
   await step("formats and compares policies without changing their values", async () => {
