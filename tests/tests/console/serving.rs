@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 const ASSETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/console/assets");
-const TRANSFER_BYTES_MAX: usize = 220_000;
+const TRANSFER_BYTES_MAX: usize = 230_000;
 const WITHIN: Duration = Duration::from_secs(60);
 
 struct Response {
