@@ -43,8 +43,9 @@ function open({ title, wide }, content) {
  * Shows a form until `onSubmit` succeeds or the user cancels, and returns whether it succeeded.
  * @param {Frame & { submit: Child, danger?: boolean, typeToConfirm?: string, onCancel?: () => void,
  *   onSubmit: (signal: AbortSignal) => unknown }} options
- *   With `typeToConfirm`, the user must type that text before submitting. The signal is aborted when the dialog
- *   closes, after which `onSubmit` must start no further change. Only the Cancel button calls `onCancel`.
+ *   With `typeToConfirm`, the user must type that text before submitting. The signal is aborted when the
+ *   dialog closes, after which `onSubmit` must start no further change. Only the Cancel button calls
+ *   `onCancel`.
  * @param {...Child} children
  */
 export async function formDialog(

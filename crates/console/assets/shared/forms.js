@@ -189,8 +189,8 @@ export function form({ submit, danger, onSubmit, secondary }, ...children) {
 }
 
 /**
- * Edits that have not been saved, with the text that each began from, by the name of what they edit. They outlast
- * their editors, but not the tab.
+ * Edits that have not been saved, with the text that each began from, by the name of what they edit. They
+ * outlast their editors, but not the tab.
  * @type {Map<string, { base: string, text: string }>}
  */
 export const drafts = new Map();

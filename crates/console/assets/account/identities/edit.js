@@ -29,8 +29,8 @@ export function allowing(statement) {
 }
 
 /**
- * Returns an editor that can check its policy, and compare it with the stored one. Its `validate` throws if someone
- * else has changed the stored policy since the user saw it.
+ * Returns an editor that can check its policy, and compare it with the stored one. Its `validate` throws if
+ * someone else has changed the stored policy since the user saw it.
  * @param {"identity" | "trust"} type
  * @param {string} name Identifies the policy's draft.
  * @param {() => Promise<string>} [read] Fetches the stored policy. Absent for a new one.

@@ -1,4 +1,5 @@
-// Finds the key policies and trust policies that name a user or role. No API searches them, so the browser reads each.
+// Finds the key policies and trust policies that name a user or role. No API searches them, so the browser
+// reads each.
 
 /** @import { Child } from "../../shared/dom.js" */
 import { h } from "../../shared/dom.js";

@@ -151,8 +151,8 @@ export async function applicationPage({ params, signal }) {
 }
 
 /**
- * Tells a user who left the page what it had created by then. An access key is deleted, because nobody has seen its
- * secret.
+ * Tells a user who left the page what it had created by then. An access key is deleted, because nobody has
+ * seen its secret.
  * @param {string} UserName
  * @param {Plan} plan
  * @param {Error | undefined} error Why the plan stopped, unless it ran to its end.

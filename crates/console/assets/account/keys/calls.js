@@ -77,8 +77,9 @@ export function changeSender() {
 /** @typedef {ReturnType<typeof changeSender>} Send */
 
 /**
- * Like `formDialog`, but `onSubmit` gets a function that sends its changes. If it fails after a change was or may
- * have been applied, the page behind the dialog is built again, so that it does not show the earlier state.
+ * Like `formDialog`, but `onSubmit` gets a function that sends its changes. If it fails after a change was or
+ * may have been applied, the page behind the dialog is built again, so that it does not show the earlier
+ * state.
  * @param {Omit<Parameters<typeof formDialog>[0], "onSubmit"> &
  *   { onSubmit: (send: Send, signal: AbortSignal) => unknown }} options
  * @param {...Child} children
@@ -137,10 +138,10 @@ export function progressText(done, rest) {
 /**
  * Opens a dialog that sends calls in order. Resolves to whether they all succeeded.
  * @param {{ title: string, submit: string, done: string, danger?: boolean, wide?: boolean,
- *   typeToConfirm?: string, validate?: () => unknown, discard?: () => void }} options `validate` throws to reject the
- *   form. `discard` drops its draft, after a success or the Cancel button.
- * @param {() => (Call & { label?: string })[]} calls Builds the calls from the dialog's current values. If there
- *   can be several, each needs a label.
+ *   typeToConfirm?: string, validate?: () => unknown, discard?: () => void }} options `validate` throws to
+ *   reject the form. `discard` drops its draft, after a success or the Cancel button.
+ * @param {() => (Call & { label?: string })[]} calls Builds the calls from the dialog's current values. If
+ *   there can be several, each needs a label.
  * @param {...Child} children
  */
 export async function confirmChange({ done, validate, discard, ...options }, calls, ...children) {

@@ -195,7 +195,8 @@ async function formerExpiry(key, { KeyMaterialId, ImportState, ValidTo }) {
 /**
  * Returns the fields for the optional parameters of ImportKeyMaterial, and a function that reads them.
  * @param {Key} key
- * @param {URLSearchParams} query `material` is the id of the material to import again, and `new` selects new material.
+ * @param {URLSearchParams} query `material` is the id of the material to import again, and `new` selects new
+ *   material.
  */
 async function importOptions(key, query) {
   const { kind, metadata } = key;

@@ -36,8 +36,9 @@ export function isSamePolicy(policy, ...others) {
 }
 
 /**
- * Throws if saving `wanted` would overwrite a change that the user has not seen. No call that replaces a policy has a
- * precondition, so reading the policy just before can only narrow the time in which that happens.
+ * Throws if saving `wanted` would overwrite a change that the user has not seen. No call that replaces a
+ * policy has a precondition, so reading the policy just before can only narrow the time in which that
+ * happens.
  * @param {{ policy: string }} stored The policy that the user has seen. It becomes `current`.
  * @param {string} current
  * @param {string} wanted
@@ -67,7 +68,8 @@ export function statementsOf(policy) {
 }
 
 /**
- * Whether a pattern with wildcards and variables can match `text`. A regular expression could take exponential time.
+ * Whether a pattern with wildcards and variables can match `text`. A regular expression could take
+ * exponential time.
  * @param {string} pattern
  * @param {string} text
  */
@@ -88,7 +90,8 @@ function mayMatch(pattern, text) {
 }
 
 /**
- * Finds the resources in a key policy that name other keys. CheckCustomPolicy cannot, because it is not told the key.
+ * Finds the resources in a key policy that name other keys. CheckCustomPolicy cannot, because it is not told
+ * the key.
  * @param {string} policy
  * @param {string} [arn] Absent for a key that does not exist yet.
  */
@@ -129,7 +132,8 @@ export function deletedPrincipalsOf(stored) {
 }
 
 /**
- * Removes principals that no longer exist. The policy then decides every call as before, and can be saved again.
+ * Removes principals that no longer exist. The policy then decides every call as before, and can be saved
+ * again.
  * @param {string} policy
  * @param {string[]} deleted Defaults to those of `policy`, which must then be a stored one.
  */

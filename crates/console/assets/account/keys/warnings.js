@@ -94,8 +94,8 @@ function materialRow({ KeyId }, material, text) {
 /** @typedef {{ id?: string, time: string, isExpiry: boolean }} Removal */
 
 /**
- * Returns the expiries and deletions of a key's materials, newest first, as far as the caller can find them. Only the
- * audit trail has them: KMS describes such material as it does one that was never imported.
+ * Returns the expiries and deletions of a key's materials, newest first, as far as the caller can find them.
+ * Only the audit trail has them: KMS describes such material as it does one that was never imported.
  * @param {Key} key
  * @returns {Promise<Removal[]>}
  */

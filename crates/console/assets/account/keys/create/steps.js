@@ -72,8 +72,8 @@ function storeChooser() {
 }
 
 /**
- * The origins and the rotation that are offered depend on the key spec, which `setSpec` gives. It keeps every choice
- * that the spec allows, and names the others.
+ * The origins and the rotation that are offered depend on the key spec, which `setSpec` gives. It keeps every
+ * choice that the spec allows, and names the others.
  * @param {Partners} partners
  */
 export function originStep(partners) {
