@@ -13,6 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-authz", &["kms-domain", "kms-policy"]),
     ("kms-crypto", &["kms-domain"]),
     ("kms-kmip", &["kms-crypto", "kms-domain"]),
+    ("kms-pkcs11", &[]),
     ("kms-proto", &[]),
     ("kms-memory", &[]),
     ("kms-text", &[]),
@@ -101,6 +102,7 @@ const NOT_FOR_SERVER: &[&str] = &[
     "kms-encoding",
     "kms-kubernetes-plugin",
     "kms-local-cluster",
+    "kms-pkcs11",
     "kms-setup",
 ];
 
@@ -352,6 +354,7 @@ fn pure_crates_have_no_io_among_their_dependencies() {
         "kms-authz",
         "kms-crypto",
         "kms-kmip",
+        "kms-pkcs11",
         "kms-diagnosis",
     ] {
         for io in ["tokio", "tonic", "nix", "hyper-util", "tempfile"] {
