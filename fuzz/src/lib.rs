@@ -37,6 +37,7 @@ pub mod log_record;
 pub mod marker;
 pub mod object_store;
 pub mod peer_public_key;
+pub mod pkcs11_requests;
 pub mod policy;
 pub mod proposal;
 pub mod raft_message;
@@ -111,6 +112,7 @@ pub const TARGETS: &[Target] = targets![
     marker,
     object_store,
     peer_public_key,
+    pkcs11_requests,
     policy,
     proposal,
     raft_message,
