@@ -12,7 +12,7 @@ mod history;
 mod log;
 mod server;
 mod service;
-mod socket;
+pub mod socket;
 
 use std::io;
 use std::path::PathBuf;

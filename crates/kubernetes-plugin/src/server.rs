@@ -15,6 +15,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tonic::transport::Server;
 
+/// Any process that can connect to the socket can decrypt the cluster's seeds.
+const SOCKET_MODE: u32 = 0o600;
+
 /// The API server may send 32 KiB of annotations.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
@@ -39,10 +42,12 @@ pub async fn serve(endpoints: Vec<Endpoint>, path: &Path, log: fn(&str)) -> Resu
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let (listener, file) = socket::listen(path).await.map_err(|source| Error::Socket {
-        path: path.to_owned(),
-        source,
-    })?;
+    let (listener, file) = socket::listen(path, SOCKET_MODE)
+        .await
+        .map_err(|source| Error::Socket {
+            path: path.to_owned(),
+            source,
+        })?;
     log(&format!("listening on {}", path.display()));
 
     let service = Arc::new(Service::new(endpoints, Log::new(log)));

@@ -1,4 +1,4 @@
-//! The plugin's Unix socket. Any process that can connect to it can decrypt the cluster's seeds.
+//! A Unix socket whose mode decides who may use a key, for the plugin and for `kmsctl pkcs11`.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -10,13 +10,16 @@ const BACKLOG: u32 = 128;
 
 /// Removes the socket's file when it is dropped.
 #[derive(Debug)]
-pub(crate) struct SocketFile {
+pub struct SocketFile {
     path: PathBuf,
     inode: u64,
 }
 
-/// Listens at `path` with mode 0600. It replaces a socket that a killed process has left, but no other file.
-pub(crate) async fn listen(path: &Path) -> io::Result<(UnixListener, SocketFile)> {
+/// Listens at `path` with `mode`. It replaces a socket that a killed process has left, but no other file.
+///
+/// # Errors
+/// If the path is in use, or the socket cannot be created.
+pub async fn listen(path: &Path, mode: u32) -> io::Result<(UnixListener, SocketFile)> {
     if path.as_os_str().as_encoded_bytes().starts_with(b"@") {
         return Err(io::Error::other(
             "any local process could use an abstract socket; give the path of a file",
@@ -33,7 +36,7 @@ pub(crate) async fn listen(path: &Path) -> io::Result<(UnixListener, SocketFile)
         inode: fs::symlink_metadata(path)?.ino(),
     };
     // No process can connect before `listen`, so the socket's first mode does not matter.
-    fs::set_permissions(path, Permissions::from_mode(0o600))?;
+    fs::set_permissions(path, Permissions::from_mode(mode))?;
     Ok((socket.listen(BACKLOG)?, file))
 }
 
@@ -58,7 +61,7 @@ async fn remove_stale(path: &Path) -> io::Result<()> {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // Another plugin may have taken the path. A file that remains is replaced at the next start.
+        // Another process may have taken the path. A file that remains is replaced at the next start.
         if fs::symlink_metadata(&self.path).is_ok_and(|metadata| metadata.ino() == self.inode) {
             drop(fs::remove_file(&self.path));
         }
