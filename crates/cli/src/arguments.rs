@@ -47,6 +47,7 @@ use crate::commands::migrate::MigrateCommand;
 use crate::commands::multi_region::promote::Promote;
 use crate::commands::multi_region::replicate::Replicate;
 use crate::commands::multi_region::replication::ReplicationCommand;
+use crate::commands::pkcs11::Pkcs11;
 use crate::commands::recover::Recover;
 use crate::commands::recovery::backup::BackupCommand;
 use crate::commands::recovery::council::CouncilCommand;
@@ -137,6 +138,8 @@ pub(crate) enum Command {
     Random(Random),
     /// Encrypt the Secrets of a Kubernetes cluster, as its KMS v2 plugin
     KubernetesPlugin(KubernetesPlugin),
+    /// Let OpenSSL, OpenSSH, nginx and other programs sign through PKCS#11
+    Pkcs11(Pkcs11),
     /// Import your own key material into a key of origin EXTERNAL
     #[command(subcommand)]
     Import(ImportCommand),
@@ -279,6 +282,7 @@ mod tests {
             "batch re-encrypt --to K --from K -e a=b --destination-encryption-context c=d",
             "batch data-key K --bytes 64 --grant-token t",
             "random 32 --raw",
+            "pkcs11 --key alias/a --key K=f --socket s --allow-group",
             "keys create --spec RSA_4096 --usage SIGN_VERIFY --origin EXTERNAL",
             "keys last-usage K",
             "encrypt K --algorithm RSAES_OAEP_SHA_256",
@@ -374,6 +378,8 @@ mod tests {
             "batch decrypt --from-line 0",
             "kmip clients add S U --topology t --out o --csr f --rsa",
             "random 0",
+            "pkcs11",
+            "pkcs11 --key K --allow-group",
             "approve",
             "blocks remove 111122223333 --approval us-east-1.request.code",
             "sign K",

@@ -13,6 +13,7 @@ pub(crate) mod kubernetes_plugin;
 pub(crate) mod local;
 pub(crate) mod migrate;
 pub(crate) mod multi_region;
+pub(crate) mod pkcs11;
 pub(crate) mod recover;
 pub(crate) mod recovery;
 pub(crate) mod region;
@@ -73,6 +74,7 @@ async fn dispatch(session: &Session, command: &Command) -> Result<(), Failure> {
         Command::DataKey(command) => command.run(session).await,
         Command::DataKeyPair(command) => command.run(session).await,
         Command::Random(command) => command.run(session).await,
+        Command::Pkcs11(command) => Box::pin(command.run(session)).await,
         Command::Import(command) => command.run(session).await,
         Command::KeyStores(command) => command.run(session).await,
         Command::Replicate(command) => command.run(session).await,

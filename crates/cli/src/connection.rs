@@ -7,12 +7,14 @@ mod encoded;
 mod errors;
 mod fallback;
 mod homes;
+mod responder;
 mod retry;
 mod rpc;
 mod signed;
 
 pub(crate) use errors::expiry_in_error;
 pub(crate) use fallback::ONLY_KEY_COMMANDS;
+pub(crate) use responder::Responder;
 pub(crate) use rpc::Rpc;
 
 use std::cell::Cell;

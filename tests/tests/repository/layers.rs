@@ -52,6 +52,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kms-diagnosis",
             "kms-kmip",
             "kms-kubernetes-plugin",
+            "kms-pkcs11",
             "kms-proto",
             "kms-seal",
             "kms-setup",

@@ -33,6 +33,7 @@ pub(super) const GROUPS: &[Group] = &[
             "decapsulate",
             "random",
             "kubernetes-plugin",
+            "pkcs11",
         ],
     },
     Group {

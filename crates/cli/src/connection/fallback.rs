@@ -28,7 +28,7 @@ pub(super) struct Fallback {
     /// The region for which this connection's nodes stand in.
     pub(super) addressed: Option<AsciiMetadataValue>,
     /// The line to print when one of this region's nodes first serves a call.
-    note: Rc<Cell<Option<String>>>,
+    pub(super) note: Rc<Cell<Option<String>>>,
 }
 
 impl Fallback {
