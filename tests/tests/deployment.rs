@@ -4,4 +4,5 @@ mod audit_archive;
 mod chart;
 mod integrations;
 mod object_storage;
+mod pkcs11;
 mod system_tools;

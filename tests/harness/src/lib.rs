@@ -84,6 +84,7 @@ pub mod namespace;
 pub mod operators;
 pub mod packet_filter;
 pub mod pattern;
+pub mod pkcs11;
 pub mod ports;
 pub mod programs;
 pub mod raft_client;

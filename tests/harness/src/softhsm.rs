@@ -8,7 +8,7 @@ use crate::scratch::Scratch;
 use crate::summary::skipped;
 use crate::test_cluster::binaries;
 use kms_hsm::{ClusterConfig, GcmIv, KeySync, LABEL_PREFIX, MemberConfig, PrepareOptions, WorkerCommand};
-use kms_local_cluster::hsm::softhsm_module;
+pub use kms_local_cluster::hsm::softhsm_module;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
