@@ -23,6 +23,7 @@ pub mod kmip;
 pub mod lifecycle;
 pub mod operations;
 pub mod partitions;
+pub mod pkcs11;
 pub mod profile;
 pub mod protection;
 pub mod readiness;

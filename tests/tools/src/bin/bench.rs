@@ -17,8 +17,8 @@ use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
     against, audit, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip,
-    lifecycle, partitions, profile, protection, readiness, recovery, rotation, runs, sizing, steady, tenants,
-    threads, timing, vault,
+    lifecycle, partitions, pkcs11, profile, protection, readiness, recovery, rotation, runs, sizing, steady,
+    tenants, threads, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -138,6 +138,10 @@ enum Part {
     ///
     /// Needs PyKMIP in the Python that CONCORD_PYTHON names. scripts/install-test-tools installs it.
     Kmip,
+    /// Compare a signature through `kmsctl pkcs11` with a bare Sign, and nginx's handshakes with a local key and SoftHSM.
+    ///
+    /// Needs root, p11-kit, and the programs in CONCORD_NGINX and CONCORD_PYTHON. scripts/install-test-tools installs them.
+    Pkcs11,
     /// Measure Encrypt while a region with `--keys` keys rotates its wrapping key and its root key.
     Rotation,
     /// Convert `--keys` keys of a protected account, and compare Encrypt and CreateKey with an unprotected one.
@@ -327,6 +331,10 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         Some(Part::Rehearsal) => Some(Box::pin(backup::checks::measure(settings)).await?),
         Some(Part::Connections) => Some(Box::pin(connections::measure(settings)).await?),
         Some(Part::Kmip) => Some(Box::pin(kmip::measure(settings)).await?),
+        Some(Part::Pkcs11) => match Box::pin(pkcs11::measure(settings)).await? {
+            None => return Ok(None),
+            figures => figures,
+        },
         Some(Part::Growth) => Some(Box::pin(growth::measure(settings, &mut out)).await?),
         Some(Part::Readiness) => Some(Box::pin(readiness::measure(settings)).await?),
         Some(Part::Against { kmsd }) => Some(Box::pin(against::measure(kmsd, settings)).await?),
