@@ -6,6 +6,7 @@ mod connection_storm;
 mod credential_process;
 mod forwarding;
 mod grpc;
+mod hierarchical_keyring;
 mod http_proxies;
 mod mongodb;
 mod one_endpoint;
