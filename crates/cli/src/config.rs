@@ -77,7 +77,7 @@ impl Config {
 
     /// Parses and validates a configuration. The error is a message for the user.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let config: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        let config: Self = kms_text::parse_toml(text).map_err(|error| error.to_string())?;
         for (name, context) in &config.contexts {
             context
                 .check()

@@ -64,7 +64,10 @@ impl Settings {
         let file: File = toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = before.unwrap_or_default().matches('\n').count() + 1;
-            invalid(&format!("line {line}: {}", error.message()))
+            invalid(&format!(
+                "line {line}: {}",
+                kms_text::shorten_error(error.message())
+            ))
         })?;
         let mut settings = file
             .object_store

@@ -62,7 +62,7 @@ pub enum ConfigError {
         /// The configuration file.
         path: PathBuf,
         /// The parser's error, with the line and column.
-        source: Box<toml::de::Error>,
+        source: kms_text::TomlError,
     },
     /// A setting has an invalid value.
     #[error("{path}: {setting}: {problem}")]
@@ -413,7 +413,7 @@ impl Config {
         })?;
         let malformed = |source: toml::de::Error| ConfigError::Parse {
             path: path.to_owned(),
-            source: Box::new(source),
+            source: source.into(),
         };
         let mut config: Self = toml::from_str(&text).map_err(malformed)?;
         config.sections = Sections::parse(&text).map_err(malformed)?;

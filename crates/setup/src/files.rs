@@ -56,7 +56,7 @@ pub fn read_text(path: &Path) -> anyhow::Result<String> {
 /// # Errors
 /// If the file is unreadable or does not match `T`. The error includes the path.
 pub fn read_toml<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
-    toml::from_str(&read_text(path)?).with_context(|| format!("{} is invalid", path.display()))
+    kms_text::parse_toml(&read_text(path)?).with_context(|| format!("{} is invalid", path.display()))
 }
 
 pub(crate) fn remove_if_present(path: &Path) -> anyhow::Result<()> {

@@ -377,7 +377,7 @@ impl Topology {
         );
         let text = read_text(path)?;
         let invalid = || format!("{} is invalid", path.display());
-        let mut topology: Self = toml::from_str(&text).with_context(invalid)?;
+        let mut topology: Self = kms_text::parse_toml(&text).with_context(invalid)?;
         topology.sections = Sections::parse(&text).with_context(invalid)?;
         topology.declines_backups =
             topology.backup.is_none() && text.parse::<toml::Table>()?.contains_key("backup");

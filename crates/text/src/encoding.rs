@@ -8,6 +8,9 @@ use zeroize::Zeroizing;
 
 const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
 
+/// The size limit of a text file, and of each line of a file that is streamed.
+pub(crate) const TEXT_MIB_MAX: u32 = 16;
+
 /// Converts UTF-8, or UTF-16 with a byte-order mark, to a string without the mark. Line ends are unchanged.
 ///
 /// # Errors
@@ -22,29 +25,52 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
     })
 }
 
-/// Reads a text file. See [`decode`].
+/// Reads a text file of at most 16 MiB. See [`decode`].
 ///
 /// # Errors
-/// When the file cannot be read or decoded. The error does not include the path.
+/// When the file cannot be read or decoded, or is larger. The error does not include the path.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
-    Ok(decode(&Zeroizing::new(std::fs::read(path)?))?)
+    read_up_to(path, TEXT_MIB_MAX)
 }
 
-/// Iterates over the non-empty lines of a UTF-8 file of any size, without byte-order marks and line ends.
-pub fn lines(reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    reader.split(b'\n').enumerate().filter_map(|(index, line)| {
-        let mut line = match line {
-            Ok(line) if index == 0 && as_utf16(&line).is_some() => return Some(Err(TextError::Utf16.into())),
-            Ok(line) => line,
-            Err(error) => return Some(Err(error)),
-        };
-        // Concatenated files can have a mark at the start of any line.
-        if line.starts_with(UTF8_MARK) {
-            line.drain(..UTF8_MARK.len());
-        }
-        line.pop_if(|last| *last == b'\r');
-        (!line.is_empty()).then_some(Ok(line))
-    })
+/// Like [`read`], with another limit.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_up_to(path: impl AsRef<Path>, mib_max: u32) -> io::Result<String> {
+    Ok(decode(&crate::read_bytes(path, mib_max)?)?)
+}
+
+/// Iterates over the non-empty lines of a UTF-8 file of any size, without byte-order marks and line ends. A line of
+/// over 16 MiB is an error.
+pub fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    (1..)
+        .map_while(move |number| read_line(&mut reader, number).transpose())
+        .filter(|line| !line.as_ref().is_ok_and(Vec::is_empty))
+}
+
+/// Returns `None` at the end of the file.
+fn read_line(reader: impl BufRead, number: usize) -> io::Result<Option<Vec<u8>>> {
+    let bytes_max = u64::from(TEXT_MIB_MAX) << 20;
+    let mut line = Vec::new();
+    let length = reader.take(bytes_max + 1).read_until(b'\n', &mut line)?;
+    if length == 0 {
+        return Ok(None);
+    }
+    if length as u64 > bytes_max {
+        return Err(TextError::LineTooLong(number).into());
+    }
+    if number == 1 && as_utf16(&line).is_some() {
+        return Err(TextError::Utf16.into());
+    }
+
+    // Concatenated files can have a mark at the start of any line.
+    if line.starts_with(UTF8_MARK) {
+        line.drain(..UTF8_MARK.len());
+    }
+    line.pop_if(|last| *last == b'\n');
+    line.pop_if(|last| *last == b'\r');
+    Ok(Some(line))
 }
 
 type UnitOf = fn([u8; 2]) -> u16;

@@ -1,24 +1,34 @@
 //! Helpers shared by the binaries: reading text, PEM and secret files, writing files, terminal escaping,
 //! plurals, and the digests of configurations.
 //!
-//! Files may hold secrets, so intermediate buffers are zeroized and errors never quote a file's content.
+//! Files may hold secrets, so intermediate buffers are zeroized and the readers' errors never quote a file's content.
 
 pub mod atomic_file;
 mod encoding;
+mod excerpt;
+mod limited;
 mod pem;
 mod plural;
 pub mod secret_file;
 pub mod stamp;
 mod terminal;
 
-pub use encoding::{decode, lines, read};
-pub use pem::{normalize_pem, read_pem};
+pub use encoding::{decode, lines, read, read_up_to};
+pub use excerpt::{TomlError, parse_toml, shorten_error};
+pub use limited::read_bytes;
+pub use pem::{PEM_MIB_MAX, normalize_pem, read_pem};
 pub use plural::{count, plural};
 pub use terminal::{escape_for_terminal, printable, shell_word};
 
 /// The reason why a file cannot be read as text or as PEM. Line numbers start at 1.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
+    /// The file exceeds this many MiB.
+    #[error("the file exceeds the limit of {0} MiB; check that it is the right one")]
+    TooLarge(u32),
+    /// A line exceeds the limit of [`lines`].
+    #[error("line {0} exceeds the limit of {max} MiB; check that the file is the right one", max = encoding::TEXT_MIB_MAX)]
+    LineTooLong(usize),
     /// The file has bytes that are not UTF-8, and no byte-order mark for UTF-16.
     #[error("line {0} is not UTF-8 text; save the file as UTF-8")]
     NotUtf8(usize),

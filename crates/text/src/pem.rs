@@ -9,6 +9,9 @@ use std::io;
 use std::path::Path;
 use zeroize::Zeroizing;
 
+/// The size limit of a PEM file. The revocation lists of large CAs have tens of megabytes.
+pub const PEM_MIB_MAX: u32 = 128;
+
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 
@@ -20,7 +23,7 @@ const DER_PREFIXES: [&[u8]; 3] = [b"\x30\x81", b"\x30\x82", b"\x30\x83"];
 /// # Errors
 /// When the file cannot be read or normalized. The error does not include the path.
 pub fn read_pem(path: impl AsRef<Path>) -> io::Result<Zeroizing<String>> {
-    Ok(normalize_pem(&Zeroizing::new(std::fs::read(path)?))?)
+    Ok(normalize_pem(&crate::read_bytes(path, PEM_MIB_MAX)?)?)
 }
 
 /// Returns the sections of a PEM file in a form that every parser accepts, without the text between them.

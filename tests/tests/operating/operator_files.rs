@@ -3,6 +3,7 @@
 use anyhow::Context;
 use kms_harness::calls::{SETTLED, kmsctl_json};
 use kms_harness::cluster::Cluster;
+use kms_harness::programs::shell;
 use kms_harness::restore::kmsd;
 use kms_harness::seals::assert_fails;
 use kms_harness::test_cluster::TestCluster;
@@ -148,6 +149,51 @@ async fn control_characters_in_callers_text_do_not_reach_the_terminal() -> anyho
     for output in outputs {
         assert!(output.contains("pay\\u202ellor"), "{output}");
         assert!(!output.contains(['\u{202e}', '\u{9b}', '\u{2066}']), "{output:?}");
+    }
+    cluster.passed();
+    Ok(())
+}
+
+/// Runs a command that must fail, and returns what it prints.
+async fn refusal(cluster: &Cluster, command: &str) -> anyhow::Result<String> {
+    let config = cluster.kmsctl_config();
+    let script = format!("export KMSCTL_CONFIG={config:?}\nif {command} 2>&1; then exit 1; fi");
+    shell(cluster.folder(), &script).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistaken_file_is_refused_unread_and_briefly() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("mistaken-files", &[REGION], 1).await?;
+    fs::File::create(cluster.folder().join("huge"))?.set_len(2 << 30)?;
+    save(&cluster, "long", "x".repeat(200_000).as_bytes())?;
+    save(&cluster, "log", "not a record\n".repeat(5_000).as_bytes())?;
+    let verify = format!("kmsctl audit verify --signed-by {}", "0".repeat(64));
+
+    for command in [
+        "kmsctl keys create --policy huge",
+        "kmsctl iam CreatePolicy PolicyName=p PolicyDocument=@huge",
+        "kmsctl migrate apply huge",
+        "kmsctl setup huge --out out",
+        "kmsctl --config huge keys list",
+        "kmsctl backup verify s3://bucket/name --object-store huge",
+        "kmsd check-config --config huge",
+        "kmsd dev --seed huge",
+        &format!("{verify} huge"),
+    ] {
+        let printed = refusal(&cluster, command).await?;
+        assert!(printed.contains("exceeds the limit of"), "{command}: {printed}");
+    }
+
+    for (command, cause) in [
+        ("kmsctl setup long --out out", "line 1"),
+        ("kmsctl --config long keys list", "line 1"),
+        ("kmsd check-config --config long", "line 1"),
+        ("kmsd dev --seed long", "line 1"),
+        (&format!("{verify} log"), "are not audit records"),
+    ] {
+        let printed = refusal(&cluster, command).await?;
+        assert!(printed.len() < 1_000, "{command} prints {} bytes", printed.len());
+        assert!(printed.contains(cause), "{command}: {printed}");
     }
     cluster.passed();
     Ok(())

@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
-use zeroize::Zeroizing;
 
 /// The SHA-256 of each file. Its time and size do not reveal every change: a renewed certificate often has
 /// the same size, and some deployment tools give all files a fixed time.
@@ -305,7 +304,7 @@ fn stamp(files: &TlsFiles, renewed: Option<&PathBuf>) -> Stamp {
     [Some(&files.certificate), Some(&files.key), ca, crl, renewed].map(|path| {
         // Reading a pipe would consume its contents, or block.
         let path = path.filter(|path| path.is_file())?;
-        let contents = Zeroizing::new(std::fs::read(path).ok()?);
+        let contents = kms_text::read_bytes(path, kms_text::PEM_MIB_MAX).ok()?;
         Some(Sha256::digest(contents.as_slice()).into())
     })
 }

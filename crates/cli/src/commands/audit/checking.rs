@@ -379,11 +379,23 @@ pub(super) async fn export(session: &Session, sources: &Sources, out: &Path) -> 
     print_report(session.format(), &report)
 }
 
+/// The most lines of a file that are reported as not being records. Each would be kept as a finding.
+const FOREIGN_LINES_MAX: usize = 1_000;
+
 fn verify_file(path: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
     let cannot = || Failure::local(format!("cannot read {}", path.display()));
     let file = File::open(path).map_err(cannot())?;
+
+    let mut foreign_lines = 0;
     for line in kms_text::lines(BufReader::new(file)) {
-        verifier.line(&line.map_err(cannot())?);
+        let line = line.map_err(cannot())?;
+        verifier.line(&line);
+
+        foreign_lines += usize::from(link_of(&line).is_none());
+        if foreign_lines > FOREIGN_LINES_MAX {
+            let reason = format!("over {FOREIGN_LINES_MAX} of its lines are not audit records");
+            return Err(cannot()(std::io::Error::other(reason)));
+        }
     }
     Ok(())
 }

@@ -13,6 +13,9 @@ use serde_json::value::RawValue;
 use crate::failure::Failure;
 use crate::output_file::cannot_write;
 
+/// The size limit of a plan, which has room for 100,000 keys with policies of 4 KiB.
+const PLAN_MIB_MAX: u32 = 512;
+
 /// The keys of one account and region of the source.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
@@ -77,8 +80,10 @@ impl Plan {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let invalid =
             |problem: String| Failure::Usage(format!("{} is not a valid plan: {problem}", path.display()));
-        let text = kms_text::read(path).map_err(Failure::local(format!("cannot read {}", path.display())))?;
-        let plan: Self = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+        let text = kms_text::read_up_to(path, PLAN_MIB_MAX)
+            .map_err(Failure::local(format!("cannot read {}", path.display())))?;
+        let plan: Self = serde_json::from_str(&text)
+            .map_err(|error| invalid(kms_text::shorten_error(&error.to_string())))?;
         let mut seen = BTreeSet::new();
         for key in plan.wanted() {
             if let Some(name) = key
