@@ -10,6 +10,7 @@ mod hierarchical_keyring;
 mod http_proxies;
 mod mongodb;
 mod one_endpoint;
+mod profile_choice;
 mod rust_sdk;
 mod sdks;
 mod several_addresses;

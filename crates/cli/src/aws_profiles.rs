@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use kms_client::aws_profile_in_heading;
 use zeroize::Zeroizing;
 
 use crate::failure::Failure;
@@ -56,6 +57,21 @@ impl Kind {
             _ => profile.0.clone(),
         }
     }
+
+    /// Returns whether `line` is a heading of the profile, in any spelling. A second one would hide its settings.
+    fn is_heading(self, line: &str, profile: &ProfileName) -> bool {
+        let Some((inside, _)) = line
+            .trim()
+            .strip_prefix('[')
+            .and_then(|rest| rest.split_once(']'))
+        else {
+            return false;
+        };
+        match self {
+            Self::Credentials => inside.trim() == profile.0,
+            Self::Configuration => aws_profile_in_heading(inside.trim()).as_ref() == Some(&profile.0),
+        }
+    }
 }
 
 /// Formats a profile as an INI section.
@@ -89,7 +105,7 @@ impl ProfilesFile {
         }
         let existing = Zeroizing::new(read(path)?);
         let heading = kind.heading(&profile);
-        if existing.lines().any(|line| is_heading(line, &heading)) {
+        if existing.lines().any(|line| kind.is_heading(line, &profile)) {
             return Err(Failure::Usage(format!(
                 "{} already has a profile [{heading}]: choose another name with --profile",
                 path.display()
@@ -130,16 +146,6 @@ fn read(path: &Path) -> Result<String, Failure> {
         ))),
         Ok(_) => kms_text::read(path).map_err(Failure::local(action())),
     }
-}
-
-/// Returns whether `line` is the section heading `heading`. Like the AWS CLI, this ignores extra white space
-/// inside the brackets.
-fn is_heading(line: &str, heading: &str) -> bool {
-    let inside = line
-        .trim()
-        .strip_prefix('[')
-        .and_then(|rest| rest.split(']').next());
-    inside.is_some_and(|name| name.split_whitespace().eq(heading.split_whitespace()))
 }
 
 #[cfg(test)]
@@ -200,6 +206,7 @@ aws_secret_access_key = second+secret
             (Kind::Credentials, "[p]\n"),
             (Kind::Credentials, "x = 1\n [ p ] # mine\n"),
             (Kind::Configuration, "[profile  p]\n"),
+            (Kind::Configuration, "[profile \"p\"]\n"),
         ] {
             fs::write(&path, text).unwrap();
             let refused = ProfilesFile::open(&path, kind, profile("p")).err().unwrap();

@@ -3,8 +3,10 @@
 
 mod environment;
 mod process;
+mod profiles;
 
 pub use environment::aws_credentials_from_environment;
+pub use profiles::aws_profile_in_heading;
 
 use crate::{Error, Result};
 use aws_credential_types::Credentials;
@@ -15,7 +17,7 @@ use std::path::Path;
 /// the only one, or `default`.
 ///
 /// # Errors
-/// If the file cannot be read, is open to other users, or has no such key.
+/// If the file cannot be read, is open to other users, or has no such key, or if the profile names a role.
 pub fn read_aws_credentials(path: &Path, profile: Option<&str>) -> Result<Credentials> {
     let text = secret_file::read_private_text("credentials file", path)
         .map_err(|error| Error::File(error.to_string()))?;
@@ -23,7 +25,7 @@ pub fn read_aws_credentials(path: &Path, profile: Option<&str>) -> Result<Creden
         .map_err(|problem| Error::File(format!("credentials file {} {problem}", path.display())))
 }
 
-/// A setting in a credentials file or a configuration file.
+/// A setting in a node's credentials file.
 struct Setting<'a> {
     profile: &'a str,
     name: &'a str,
@@ -38,6 +40,7 @@ fn settings(text: &str) -> Vec<Setting<'_>> {
     for line in text.split(['\r', '\n']).map(str::trim) {
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             profile = name.trim().trim_start_matches("profile ").trim();
+            profile = profile.trim_matches(['"', '\'']);
         } else if !line.starts_with(['#', ';'])
             && let Some((name, value)) = line.split_once('=')
         {
@@ -77,6 +80,14 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
             .map(first_word)
             .find(|word| !word.is_empty())
     };
+    // The AWS CLI would use the key only to assume the role, which is another identity.
+    if find("role_arn").is_some() {
+        return Err(format!(
+            "has role_arn in the profile {profile:?}, but no role is assumed here. Remove that setting to act as the \
+             access key's user, or let another program write the role's temporary credentials to the file"
+        ));
+    }
+
     let require = |name| find(name).ok_or_else(|| format!("has no {name} in the profile {profile:?}"));
 
     Ok(Credentials::from_keys(
@@ -118,6 +129,13 @@ mod tests {
             );
             assert_eq!(found, ("ID", "se/cret=", None), "{text}");
         }
+    }
+
+    #[test]
+    fn key_beside_a_role_is_not_used() {
+        let text = "[profile 'a b']\naws_access_key_id = ID\naws_secret_access_key = secret\nrole_arn = arn:aws:iam::1:role/r";
+        let error = parse(text, Some("a b")).unwrap_err();
+        assert!(error.starts_with("has role_arn"), "{error}");
     }
 
     #[test]
