@@ -181,13 +181,8 @@ impl Authenticator {
         revision: u64,
         open: impl FnOnce() -> Result<SecretBytes, OperationError>,
     ) -> Result<Arc<SigningKey>, OperationError> {
-        let scope = KeyScope {
-            access_key: auth.access_key,
-            revision,
-            date: auth.scope_date(),
-            service: auth.service,
-        };
-        self.signing_keys.get_or_derive(scope, open)
+        self.signing_keys
+            .get_or_derive(KeyScope::of(auth, revision), open)
     }
 }
 

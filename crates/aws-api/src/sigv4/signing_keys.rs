@@ -3,12 +3,13 @@
 //! The cache never holds a secret, only keys that are valid for one day, region and service. A cached key
 //! grants nothing: the access key's revision and status are read from the state for every request.
 
-use super::AwsService;
+use super::{AuthHeaders, AwsService};
 use aws_lc_rs::hmac;
 use jiff::civil::Date;
 use kms_crypto::SecretBytes;
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use moka::sync::Cache;
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -25,8 +26,27 @@ const AGE_MAX: Duration = Duration::from_secs(3_600);
 pub(crate) struct KeyScope {
     pub(crate) access_key: AccessKeyId,
     pub(crate) revision: u64,
+    /// The SHA-256 of a session's token. The token holds the secret, and its issuer chooses the access key id, so
+    /// the id alone does not identify a session.
+    pub(crate) token_sha256: Option<[u8; 32]>,
     pub(crate) date: Date,
     pub(crate) service: AwsService,
+}
+
+impl KeyScope {
+    /// Returns the scope of a request whose access key has this revision.
+    pub(crate) fn of(auth: &AuthHeaders, revision: u64) -> Self {
+        Self {
+            access_key: auth.access_key,
+            revision,
+            token_sha256: auth
+                .session_token
+                .as_ref()
+                .map(|token| Sha256::digest(token).into()),
+            date: auth.scope_date(),
+            service: auth.service,
+        }
+    }
 }
 
 /// A key that verifies the signatures of one access key for one day, region and service.

@@ -41,3 +41,23 @@ fn unreadable_or_malformed_secret_fails_and_is_not_cached() {
     }
     assert!(keys.get_or_derive(scope, test_secret).is_ok());
 }
+
+#[test]
+fn sessions_with_one_access_key_id_have_their_own_signing_keys() {
+    let keys = SigningKeys::new(region());
+    let key_of = |token: &str| {
+        let auth = AuthHeaders {
+            access_key: access_key(),
+            session_token: Some(token.to_owned()),
+            service: AwsService::Kms,
+            signed_at: jiff::Timestamp::UNIX_EPOCH,
+            signed_headers: String::new(),
+            signature: [0; 32],
+        };
+        keys.get_or_derive(KeyScope::of(&auth, 0), test_secret).unwrap()
+    };
+
+    let first = key_of("first");
+    assert!(!Arc::ptr_eq(&first, &key_of("second")));
+    assert!(Arc::ptr_eq(&first, &key_of("first")));
+}
