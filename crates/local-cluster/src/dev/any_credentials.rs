@@ -138,6 +138,11 @@ impl SigningProxy {
             return Ok(responses::unknown_region(&scope, self.cluster.regions()));
         }
 
+        let account = &self.cluster.plan().account;
+        if scope.chosen_account().is_some_and(|chosen| chosen != account) {
+            return Ok(responses::unknown_account(&scope, account));
+        }
+
         let acts_as_fixed_key =
             scope.has_made_up_key() || scope.access_key_id == self.credentials.access_key_id();
         match CustomKey::requested_by(&head.headers, &body) {
@@ -186,11 +191,10 @@ impl SigningProxy {
         // The response of DescribeKey has the same form.
         let request = serde_json::json!({ "KeyId": key_id }).to_string();
         let response = self.call_kms(&scope.region, "DescribeKey", request).await?;
-        if response.status() == StatusCode::OK && !key.matches(response.body()) {
-            let text = format!(
-                "{}: {key_id} already names a different kind of key",
-                custom_key::NOT_CREATED
-            );
+        if response.status() == StatusCode::OK
+            && let Some(conflict) = key.conflict_with(response.body())
+        {
+            let text = format!("{}: {key_id} already names {conflict}", custom_key::NOT_CREATED);
             return Ok(responses::invalid(&text));
         }
         Ok(response)

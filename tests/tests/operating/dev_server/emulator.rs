@@ -46,6 +46,7 @@ async fn localstack_set_ups_work_with_any_credentials() -> anyhow::Result<()> {
     check_custom_id(&client).await?;
     check_custom_material(&client).await?;
     check_invalid_tags(&client).await?;
+    check_unusable_keys(&client).await?;
     check_credentials(&client).await?;
     check_regions(port).await?;
 
@@ -203,12 +204,40 @@ async fn check_invalid_tags(client: &AwsClient) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// LocalStack would replace the key. Returning the old one would pass for that, until the first Encrypt.
+async fn check_unusable_keys(client: &AwsClient) -> anyhow::Result<()> {
+    let request = json!({ "Tags": [id_tag("00000000-0000-0000-0000-000000000002")] });
+    let named = json!({ "KeyId": create_key(client, request.clone()).await? });
+
+    for (operation, cause) in [
+        ("ScheduleKeyDeletion", "pending deletion"),
+        ("CancelKeyDeletion", "a disabled key"),
+    ] {
+        call(client, operation, named.clone()).await?;
+        let response = call(client, "CreateKey", request.clone()).await?;
+        assert_error(&response, "ValidationException", cause);
+    }
+
+    call(client, "EnableKey", named.clone()).await?;
+    assert_eq!(create_key(client, request).await?, named["KeyId"]);
+    Ok(())
+}
+
 async fn check_credentials(client: &AwsClient) -> anyhow::Result<()> {
     let describe = json!({ "KeyId": KEY_ID });
-    for id in ["AKIAIOSFODNN7EXAMPLE", "ASIAIOSFODNN7EXAMPLE"] {
+    for id in [
+        "AKIAIOSFODNN7EXAMPLE",
+        "ASIAIOSFODNN7EXAMPLE",
+        "111122223333",
+        "000000000000",
+    ] {
         let response = client.kms(&made_up(id), "DescribeKey", &describe).await?;
         assert_eq!(response["KeyMetadata"]["KeyId"], KEY_ID, "{response}");
     }
+
+    let other_account = made_up("222222222222");
+    let response = client.kms(&other_account, "DescribeKey", &describe).await?;
+    assert_error(&response, "InvalidSignatureException", "--account 222222222222");
 
     // Credentials that the server has issued are verified, and cannot use the tags.
     let session = client.sts(Some(&made_up("test")), "GetSessionToken", &[]).await?;

@@ -88,13 +88,24 @@ impl CustomKey {
         Ok(key_id)
     }
 
-    /// Whether a response of DescribeKey shows the requested values of the properties that cannot be changed.
-    pub(super) fn matches(&self, described: &[u8]) -> bool {
+    /// Describes the key in a response of DescribeKey, if it cannot stand for the new key that was requested.
+    pub(super) fn conflict_with(&self, described: &[u8]) -> Option<&'static str> {
         let described: Value = serde_json::from_slice(described).unwrap_or_default();
         let metadata = &described["KeyMetadata"];
-        metadata["KeySpec"] == self.spec()
+        let is_same_kind = metadata["KeySpec"] == self.spec()
             && metadata["KeyUsage"].as_str() == self.usage().as_deref()
-            && metadata["Origin"] == self.origin()
+            && metadata["Origin"] == self.origin();
+        if !is_same_kind {
+            return Some("a different kind of key");
+        }
+
+        match metadata["KeyState"].as_str()? {
+            "PendingDeletion" | "PendingReplicaDeletion" => Some(
+                "a key that is pending deletion. Call CancelKeyDeletion and EnableKey, or choose another id",
+            ),
+            "Disabled" => Some("a disabled key. Call EnableKey, or choose another id"),
+            _ => None,
+        }
     }
 
     /// Returns the chosen id, or else a random one.

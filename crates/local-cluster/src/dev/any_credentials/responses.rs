@@ -30,9 +30,23 @@ pub(super) fn unknown_region(scope: &Scope, regions: &[String]) -> Response<Byte
         "Credential should be scoped to a valid region. This development server runs only {running}. Change the \
          client's region, or start the server with --regions {running},{wanted}"
     );
+    refused_scope(scope, &message)
+}
 
+/// Rejects a call whose access key id selects another account than the server's.
+pub(super) fn unknown_account(scope: &Scope, account: &str) -> Response<Bytes> {
+    let chosen = scope.chosen_account().unwrap_or_default();
+    let message = format!(
+        "The access key id {chosen} selects that account, but made-up credentials act only in account {account}. \
+         Start the server with --account {chosen}, or create the account and its access key with kmsctl"
+    );
+    refused_scope(scope, &message)
+}
+
+/// Rejects a signature in the protocol of its service. The message must need no escaping.
+fn refused_scope(scope: &Scope, message: &str) -> Response<Bytes> {
     if !scope.uses_query_protocol() {
-        return json_error("InvalidSignatureException", &message);
+        return json_error("InvalidSignatureException", message);
     }
     let body = format!(
         "<ErrorResponse><Error><Type>Sender</Type><Code>SignatureDoesNotMatch</Code><Message>{message}</Message>\

@@ -3,9 +3,13 @@
 use crate::dev::fixed_key::is_access_key_id;
 use hyper::HeaderMap;
 use hyper::header::AUTHORIZATION;
+use kms_domain::vocabulary::AccountId;
 
 /// The region that AWS clients sign for when they call a global service.
 const GLOBAL_REGION: &str = "us-east-1";
+
+/// The account that LocalStack gives to credentials such as `test`.
+const DEFAULT_ACCOUNT: &str = "000000000000";
 
 /// The credential scope of a signature that has not been verified.
 pub(super) struct Scope {
@@ -38,6 +42,12 @@ impl Scope {
         let id = &self.access_key_id;
         let has_issued_form = is_access_key_id(id, "AKIA") || is_access_key_id(id, "ASIA");
         !has_issued_form || id.ends_with("EXAMPLE")
+    }
+
+    /// Returns the account that LocalStack would select by an id of 12 digits, unless that is its default.
+    pub(super) fn chosen_account(&self) -> Option<&str> {
+        let id = self.access_key_id.as_str();
+        (id.parse::<AccountId>().is_ok() && id != DEFAULT_ACCOUNT).then_some(id)
     }
 
     pub(super) fn uses_query_protocol(&self) -> bool {
