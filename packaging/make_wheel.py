@@ -1,6 +1,6 @@
 """Makes a Python wheel that installs kmsd and kmsctl as commands, and prints its path.
 
-The wheel contains no Python code. Installers copy the files in NAME.data/scripts to the environment's `bin` folder.
+Its only Python code is a pytest plugin. Installers copy the files in NAME.data/scripts to the environment's `bin` folder.
 """
 
 import argparse
@@ -15,6 +15,7 @@ from pathlib import Path
 
 PROGRAMS = ("kmsd", "kmsctl")
 LICENSE = Path(__file__).parent.parent / "LICENSE"
+PLUGIN = Path(__file__).with_name("pytest_concord_kms.py")
 
 METADATA = """\
 Metadata-Version: 2.4
@@ -23,6 +24,7 @@ Version: {version}
 Summary: A distributed, multi-region key management service with the API of AWS KMS
 License-Expression: Apache-2.0
 License-File: LICENSE
+Classifier: Framework :: Pytest
 Classifier: Operating System :: POSIX :: Linux
 Classifier: Topic :: Security :: Cryptography
 Description-Content-Type: text/markdown
@@ -30,6 +32,7 @@ Description-Content-Type: text/markdown
 This package installs the programs `kmsd` and `kmsctl` of Concord KMS.
 
 `kmsd dev` runs a server for development and tests, and prints the environment variables that connect AWS clients to it.
+With `concord_kms = true` in pytest's configuration, the included plugin runs that server for a test session.
 """
 
 WHEEL = """\
@@ -73,6 +76,8 @@ def make_wheel(programs: Path, version: str, glibc: str, folder: Path) -> Path:
     tag = f"py3-none-manylinux_{glibc.replace('.', '_')}_{platform.machine()}"
 
     files = {f"{name}.data/scripts/{program}": (programs / program).read_bytes() for program in PROGRAMS}
+    files[PLUGIN.name] = PLUGIN.read_bytes()
+    files[f"{name}.dist-info/entry_points.txt"] = f"[pytest11]\nconcord_kms = {PLUGIN.stem}\n".encode()
     files[f"{name}.dist-info/licenses/LICENSE"] = LICENSE.read_bytes()
     files[f"{name}.dist-info/METADATA"] = METADATA.format(version=version).encode()
     files[f"{name}.dist-info/WHEEL"] = WHEEL.format(tag=tag).encode()

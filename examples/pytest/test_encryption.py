@@ -1,13 +1,14 @@
-"""Tests that use the fixture in conftest.py. They create their clients as an application would."""
+"""Tests that use the pytest plugin of the wheel, which pytest.ini turns on. They create their client as an application would."""
 
 import boto3  # type: ignore[import-untyped]
 import pytest
 
 pytestmark = pytest.mark.usefixtures("concord_kms")
 
+kms = boto3.client("kms")
+
 
 def test_ciphertext_decrypts() -> None:
-    kms = boto3.client("kms")
     key_id = kms.create_key()["KeyMetadata"]["KeyId"]
 
     ciphertext = kms.encrypt(KeyId=key_id, Plaintext=b"a secret")["CiphertextBlob"]
@@ -16,7 +17,6 @@ def test_ciphertext_decrypts() -> None:
 
 
 def test_disabled_key_does_not_decrypt() -> None:
-    kms = boto3.client("kms")
     key_id = kms.create_key()["KeyMetadata"]["KeyId"]
     ciphertext = kms.encrypt(KeyId=key_id, Plaintext=b"a secret")["CiphertextBlob"]
 

@@ -5,6 +5,7 @@ mod emulator;
 mod fixtures;
 mod kmip;
 mod options;
+mod pytest;
 
 use anyhow::Context;
 use aws_sdk_kms::primitives::Blob;

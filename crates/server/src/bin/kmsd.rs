@@ -150,7 +150,7 @@ fn run_command() -> anyhow::Result<()> {
     }
 }
 
-/// Shuts the node down when standard input closes, which detects that the parent process has died.
+/// Shuts this process down when standard input closes, which detects that the parent process has died.
 fn exit_when_stdin_closes() {
     std::thread::spawn(|| {
         let ended = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());

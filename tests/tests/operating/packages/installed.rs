@@ -117,11 +117,15 @@ fn check_wheel(wheel: &Path, glibc: &str, python: &str, scratch: &Path) -> anyho
         .arg(wheel))?;
     run(Command::new(bin.join("kmsctl")).arg("--version"))?;
 
-    // The fixture must hide this profile, which does not exist.
+    let find_packages = "import sysconfig; print(sysconfig.get_path('platlib'))";
+    let packages = run(Command::new(bin.join("python")).args(["-c", find_packages]))?;
+
+    // The plugin must hide this profile, which does not exist.
     let printed = run(Command::new(python)
         .args(["-B", "-m", "pytest", "-p", "no:cacheprovider"])
         .arg(format!("{REPOSITORY}/examples/pytest"))
         .current_dir(scratch)
+        .env("PYTHONPATH", packages.trim())
         .env("AWS_PROFILE", "production")
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("PATH", &bin))?;

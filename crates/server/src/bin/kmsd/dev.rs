@@ -61,10 +61,17 @@ pub(crate) struct Dev {
     /// Serve the web console from this folder, such as crates/console/assets, so that edits need no build
     #[arg(long, value_name = "DIR")]
     console_folder: Option<PathBuf>,
+    /// Also stop when standard input is closed, so that the server never outlives a test runner that holds that pipe
+    #[arg(long)]
+    while_stdin: bool,
 }
 
 impl Dev {
     pub(crate) fn run(self) -> anyhow::Result<()> {
+        if self.while_stdin {
+            crate::exit_when_stdin_closes();
+        }
+
         let options = Options {
             kmsd: std::env::current_exe()?,
             access_key: self.access_key()?,
