@@ -20,6 +20,8 @@ pub struct Generated {
     pub(crate) protects_accounts_by_default: bool,
     /// Whether the topology must choose each site's seal and audit archive. The first run decides that too.
     pub(crate) requires_choices: bool,
+    /// A digest of the certificates and revocation lists for which the revision stands.
+    pub(crate) certificates: Option<String>,
     /// The topology of the last complete run.
     pub(crate) topology: Sections,
     /// What that run expects of the nodes.

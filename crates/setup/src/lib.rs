@@ -11,6 +11,7 @@ pub mod inventory;
 pub mod kmip;
 mod node_config;
 pub mod record;
+mod revision;
 pub mod revocation;
 mod root_key;
 pub mod seals;

@@ -16,6 +16,7 @@ const FOLDER_DEPTH_MAX: usize = 3;
 /// A revocation that has not been written yet.
 pub struct Revocation<'a> {
     signer: &'a Signer<'a>,
+    out: PathBuf,
     authorities: Vec<(String, Authority)>,
     certificates: Vec<Certificate>,
     /// The files of those certificates in the output folder.
@@ -68,6 +69,7 @@ impl<'a> Revocation<'a> {
 
         Ok(Self {
             signer,
+            out: out.to_owned(),
             authorities,
             certificates,
             files,
@@ -179,6 +181,8 @@ impl<'a> Revocation<'a> {
             remove_if_present(&path.with_file_name(format!("{stem}-key.pem")))?;
             remove_if_present(path)?;
         }
+
+        self.signer.update_revision(&self.out)?;
         Ok(written)
     }
 

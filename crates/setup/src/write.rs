@@ -31,6 +31,7 @@ use crate::haproxy::balancer_file;
 use crate::inventory::Profile;
 use crate::kmip::KMIP;
 use crate::record::RegionRecord;
+use crate::revision::certificates_digest;
 use crate::revocation::entries;
 use crate::root_key::generate_root_key;
 use crate::seals::RegionSeals;
@@ -96,7 +97,10 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     }
 
     // The defaults are saved first, so that an interrupted first run keeps them.
-    let record = Generated::read_or_start(topology, paths)?;
+    let mut record = Generated::read_or_start(topology, paths)?;
+    if record.certificates.is_none() {
+        record.certificates = Some(certificates_digest(topology, &paths.out, &paths.authorities)?);
+    }
     record.write(&paths.out)?;
 
     // With a list from the start, revoking a KMIP client needs no restart, which would disturb the others.

@@ -4,6 +4,7 @@ use super::Writer;
 use crate::expected::{self, Expected};
 use crate::generated::Generated;
 use crate::inventory::person_folder;
+use crate::revision::{certificates_digest, expected_text, stamp_text};
 use kms_text::stamp::{self, Sections, Stamp};
 use std::time::UNIX_EPOCH;
 
@@ -27,6 +28,8 @@ impl Writer<'_> {
             stamps.push((folder, stamp));
         }
 
+        let certificates = Some(certificates_digest(topology, &out, &self.paths.authorities)?);
+
         // With the time, revisions also grow after the output folder was lost.
         expected.revision = record.expected.as_ref().map_or(0, |previous| previous.revision);
         if record.expected.as_ref() != Some(&expected) {
@@ -34,25 +37,21 @@ impl Writer<'_> {
                 .elapsed()?
                 .as_secs()
                 .max(expected.revision.saturating_add(1));
+        } else if record.certificates != certificates {
+            expected.revision = expected.revision.saturating_add(1);
         }
 
         for (folder, mut stamp) in stamps {
             stamp.revision = expected.revision;
-            let text = format!(
-                "# Written by `kmsctl setup`. Install it beside kmsd.toml, and keep it as private as that file.\n{}",
-                toml::to_string(&stamp)?
-            );
-            self.write_if_changed(&folder.join(stamp::FILE), &text)?;
+            self.write_if_changed(&folder.join(stamp::FILE), &stamp_text(&stamp)?)?;
         }
 
-        let text = format!(
-            "# Written by `kmsctl setup`. Keep it beside kmsctl.toml: `kmsctl status` compares the nodes with it.\n{}",
-            toml::to_string(&expected)?
-        );
+        let text = expected_text(&expected)?;
         for (role, name) in topology.people() {
             self.write_if_changed(&person_folder(&out, role, name).join(expected::FILE), &text)?;
         }
 
+        record.certificates = certificates;
         record.topology = topology.sections.clone();
         record.expected = Some(expected);
         record.write(&out)

@@ -183,3 +183,44 @@ async fn roles_and_approvals_withhold_caller_certificates() -> anyhow::Result<()
     scratch.passed();
     Ok(())
 }
+
+/// Returns the revision in a node's stamp, after checking that an operator expects the same.
+fn revision(folder: &Path) -> anyhow::Result<i64> {
+    let read = |file: &str| {
+        let table: toml::Table = fs::read_to_string(folder.join("out").join(file))?.parse()?;
+        anyhow::Ok(table["revision"].as_integer().unwrap())
+    };
+    let revision = read("eu-west-1/node-1/stamp.toml")?;
+    assert_eq!(read("operators/alice/expected.toml")?, revision);
+    Ok(revision)
+}
+
+#[tokio::test]
+async fn each_change_of_certificates_raises_the_revision_by_one() -> anyhow::Result<()> {
+    const SETUP: &str = "kmsctl setup plan.toml --out out";
+    let mut scratch = Scratch::new("setup-revision")?;
+    let folder = scratch.path();
+    set_up(folder, "").await?;
+
+    let revoke = "kmsctl certificates revoke plan.toml --out out --offline --yes";
+    for (script, raise) in [
+        (SETUP, 0),
+        (&format!("rm out/us-east-1/node-1/tls/raft-key.pem\n{SETUP}"), 1),
+        (&format!("{revoke} us-east-1/node-1"), 1),
+        (SETUP, 1),
+        (&format!("{revoke} --keep-access-keys bob"), 1),
+        (SETUP, 1),
+        (SETUP, 0),
+        // A folder without a digest is no newer for being written again.
+        (
+            &format!("sed -i '/^certificates =/d' out/generated.toml\n{SETUP}"),
+            0,
+        ),
+    ] {
+        let before = revision(folder)?;
+        shell(folder, script).await?;
+        assert_eq!(revision(folder)?, before + raise, "{script}");
+    }
+    scratch.passed();
+    Ok(())
+}

@@ -126,6 +126,12 @@ impl Renew {
             run.renew_people(out);
         }
 
+        if let Some(out) = &self.out
+            && let Err(error) = run.signer.update_revision(out)
+        {
+            run.errors.push(format!("{error:#}"));
+        }
+
         run.print(options.output)?;
         finish("renew", &run.errors)
     }
