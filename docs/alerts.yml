@@ -408,6 +408,13 @@ groups:
         annotations:
           summary: "The certificate of the {{ $labels.listener }} listener of {{ $labels.instance }}, or its CA, has expired or expires within 30 days."
           runbook: "Run `kmsctl status` to see which, and renew it. No restart is needed: docs/operations/certificates.md."
+      - alert: KmsCertificateRevoked
+        expr: kms_certificate_revoked == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The {{ $labels.listener }} listener of {{ $labels.instance }} uses a revoked certificate."
+          runbook: "Run `kmsctl setup` in the current output folder, and install the node's files: docs/operations/certificates.md."
       - alert: KmsKeyMaterialExpires
         expr: min by (region) (kms_key_material_expires_timestamp_seconds) - time() < 14 * 86400
         for: 0s

@@ -72,6 +72,7 @@ pub(crate) fn expiries(listeners: &ListenerTls) -> Vec<v1::CertificateExpiry> {
             listener: tls.name().to_owned(),
             expires_at: Some(tls.expires_at().into()),
             ca_expires_at: tls.ca_expires_at().map(Into::into),
+            revoked: tls.is_revoked(),
         })
         .collect()
 }

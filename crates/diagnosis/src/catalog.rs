@@ -46,6 +46,9 @@ catalog! {
     /// The certificate of a listener, a CA or a person has expired or expires soon.
     CertificateExpiry = "certificate_expiry",
         "kms_certificate_expires_timestamp_seconds", "KmsCertificateExpires", "operations/certificates";
+    /// A node uses a certificate that it knows to be revoked.
+    CertificateRevoked = "certificate_revoked",
+        "kms_certificate_revoked", "KmsCertificateRevoked", "operations/certificates";
     /// Neither the observer nor any peer that was queried reaches the region.
     RegionUnreachable = "region_unreachable",
         "kms_peer_region_silent_seconds", "KmsPeerRegionSilent", "runbooks/recover";

@@ -38,6 +38,7 @@ fn certificate(left_s: i64) -> CertificateExpiry {
         listener: "client".to_owned(),
         expires_at: None,
         ca_expires_at: None,
+        revoked: false,
     };
     certificate.expires_at.get_or_insert_default().seconds = NOW_S + left_s;
     certificate

@@ -1,11 +1,13 @@
-//! Certificates that expire soon or have expired: those of nodes, CAs, other people and the observer.
+//! Certificates that expire soon or have expired: those of nodes, CAs, other people and the observer. Also the
+//! revoked ones that nodes still use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kms_proto::admin::v1::CertificateExpiry;
 use kms_text::{count, plural};
 
-use crate::text::duration;
+use super::nodes::nodes_where;
+use crate::text::{duration, nodes};
 use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind};
 
@@ -42,6 +44,7 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     let is_locked_out =
         region.nodes.is_empty() && region.contexts.iter().any(|context| context.denial().is_some());
     [
+        revoked(region),
         report(
             of_nodes(region),
             true,
@@ -67,6 +70,31 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     .into_iter()
     .flatten()
     .collect()
+}
+
+/// Open connections and peers without the list can hide this until the node restarts, so it fails at once.
+fn revoked(region: &Region<'_>) -> Option<Problem> {
+    let ids = nodes_where(region, |health| {
+        health.certificates.iter().any(|listener| listener.revoked)
+    })?;
+    let listeners: BTreeSet<&str> = region
+        .node_health()
+        .flat_map(|(_, health)| &health.certificates)
+        .filter(|listener| listener.revoked)
+        .map(|listener| listener.listener.as_str())
+        .collect();
+    let summary = format!(
+        "Revoked certificates are in use on {} of {}: {}.",
+        nodes(&ids),
+        region.name,
+        Vec::from_iter(listeners).join(", ")
+    );
+
+    let problem = Problem::warning(ProblemKind::CertificateRevoked, region, summary)
+        .failing_if(true)
+        .effect("Other nodes reject such a node, and whoever has its key can pose as it to callers.")
+        .advice("Run `kmsctl setup` in the current output folder, and install the node's files. No restart is needed.");
+    Some(problem)
 }
 
 /// Describes the certificates that need renewal, if any do, and returns whether one has expired.

@@ -116,6 +116,27 @@ impl ReloadingTls {
             .any(|list| list.issuer == *issuer && revocation::is_listed(certificate, &list.serials))
     }
 
+    /// Whether the CA of the listener's own certificate has revoked it, in a configured or a kept list.
+    pub fn is_revoked(&self) -> bool {
+        let credentials = &self.current().credentials;
+        let own = credentials.certificate();
+        credentials
+            .revoked_serials()
+            .filter(|(issuer, configured)| {
+                revocation::is_listed(own, configured) || self.has_revoked(issuer, own)
+            })
+            .any(|(issuer, _)| self.is_issued_by(own, &issuer))
+    }
+
+    /// Whether the CA with this key has signed a certificate. Different CAs can use the same serial number.
+    fn is_issued_by(&self, certificate: &[u8], issuer: &[u8; 32]) -> bool {
+        self.authorities().iter().any(|authority| {
+            renewal::parse(authority)
+                .is_ok_and(|parsed| Sha256::digest(parsed.public_key().raw)[..] == issuer[..])
+                && renewal::is_signed_by(certificate, authority)
+        })
+    }
+
     /// Reads the saved lists. Damage does not stop the node, which gets the lists from its region again.
     pub(super) fn read_kept_lists(&self) {
         let Some(path) = self.kept_path().filter(|path| path.exists()) else {

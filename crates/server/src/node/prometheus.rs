@@ -59,6 +59,7 @@ kms_balancer_silent 1 if load balancers have checked the node, but none has for 
 kms_build_info Always 1. The labels give the version and the commit of kmsd.
 kms_ca_expires_timestamp_seconds Unix time at which the CA of a listener's certificate expires.
 kms_certificate_expires_timestamp_seconds Unix time at which a listener's certificate expires.
+kms_certificate_revoked 1 if a listener's own certificate is revoked, else 0.
 kms_clock_offset_seconds How far the node's clock is ahead of its region's time.
 kms_config_unloaded_sections Sections of the configuration file that have changed, and await a restart.
 kms_connections_refused_total Rejected connections, by listener and reason.

@@ -38,6 +38,10 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "KmsPeerRegionSilent",
         "kms_peer_region_silent_seconds{peer=\"eu-west-1\"} 61\n",
     ),
+    (
+        "KmsCertificateRevoked",
+        "kms_certificate_revoked{listener=\"raft\"} 1\n",
+    ),
     ("KmsSplitBrain", "kms_split_brain_peers 1\n"),
     ("KmsRegionFailedOver", "kms_lost_regions 1\n"),
     (

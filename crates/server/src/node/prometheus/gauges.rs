@@ -152,6 +152,7 @@ fn read_certificates(listeners: &ListenerTls) {
         let expires_at = tls.expires_at().duration_since(UNIX_EPOCH).unwrap_or_default();
         gauge!("kms_certificate_expires_timestamp_seconds", "listener" => tls.name())
             .set(expires_at.as_secs_f64());
+        gauge!("kms_certificate_revoked", "listener" => tls.name()).set(flag(tls.is_revoked()));
         gauge!("kms_revoked_serial_numbers", "listener" => tls.name()).set(number(
             tls.revoked()
                 .iter()

@@ -139,3 +139,29 @@ async fn status_shows_the_protections_and_reports_no_running_or_removed_node_as_
     site.scratch.passed();
     Ok(())
 }
+
+/// The old files have no revocation list, but the node has kept the one that it has seen.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn status_fails_while_a_node_uses_its_revoked_certificate() -> anyhow::Result<()> {
+    let mut site = Site::generate(&[1]).await?;
+    site.start_nodes()?;
+    site.run(&format!("{APPLY}\ncp -Rp prod old")).await?;
+
+    let revoke = "kmsctl certificates revoke topology.toml --out prod";
+    site.run(&format!(
+        "{revoke} --offline --yes {FIRST_NODE}\n{SETUP}\n{INSTALL}"
+    ))
+    .await?;
+    site.retry(&format!("{revoke}\nkmsctl status")).await?;
+
+    site.run(&format!("cp -R old/{FIRST_NODE}/tls machines/{FIRST_NODE}"))
+        .await?;
+    let expected = ["certificate_revoked", "admin, client, raft, replication"];
+    site.fails("kmsctl status -o json", &expected).await?;
+
+    site.run(INSTALL).await?;
+    site.retry("kmsctl status").await?;
+    site.scratch.passed();
+    Ok(())
+}
