@@ -114,7 +114,7 @@ fn not_after(certificate: &X509Certificate<'_>) -> SystemTime {
 
 impl Authority {
     /// Opens the CA in `folder`, or creates it with `mark` as its organization. The CA's certificate is
-    /// reissued for the same key if it is missing or has less than a third of its lifetime left.
+    /// reissued for the same key if it is missing, is not valid yet, or has less than a third of its lifetime left.
     ///
     /// # Errors
     /// If the certificate exists without its key, or a file cannot be read or written.
@@ -151,7 +151,8 @@ impl Authority {
             key
         };
 
-        let is_valid = expiry(&certificate).is_some_and(|end| end > SystemTime::now() + valid_for / 3);
+        let is_valid = Certificate::read(&certificate)
+            .is_ok_and(|current| !current.is_premature() && current.time_left() > valid_for / 3);
         if !is_valid {
             write_public(&certificate, params.self_signed(&key)?.pem().as_bytes())?;
         }

@@ -146,6 +146,18 @@ impl Topology {
         role == OPERATOR && !self.approvals
     }
 
+    /// Returns the paths of the certificates of all people and nodes.
+    pub(crate) fn certificate_files(&self, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
+        let mut profiles = self.personal_profiles();
+        for node in self.nodes()? {
+            profiles.extend(self.node_profiles(&node));
+        }
+        Ok(profiles
+            .iter()
+            .map(|profile| profile.files(out).certificate)
+            .collect())
+    }
+
     /// Returns the certificates of all people, with each person's role first.
     pub fn personal_profiles(&self) -> Vec<Profile> {
         let mut profiles = Vec::new();

@@ -20,15 +20,7 @@ pub(crate) fn certificates_digest(
     out: &Path,
     authorities: &Path,
 ) -> anyhow::Result<String> {
-    let mut profiles = topology.personal_profiles();
-    for node in topology.nodes()? {
-        profiles.extend(topology.node_profiles(&node));
-    }
-    let mut files: Vec<PathBuf> = profiles
-        .iter()
-        .map(|profile| profile.files(out).certificate)
-        .collect();
-
+    let mut files = topology.certificate_files(out)?;
     if authorities.exists() {
         let is_public = |path: &PathBuf| {
             ["-ca.pem", "-crl.pem"]

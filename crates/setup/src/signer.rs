@@ -70,8 +70,8 @@ impl Signer<'_> {
         left_s.max(0).unsigned_abs() < self.topology.lifetime().min(AUTHORITY_VALID_FOR / 3).as_secs()
     }
 
-    /// Renews `current` for the same key, if it is due, lacks a name, or `force` is set. As nodes require, the
-    /// renewal keeps all names and expires later.
+    /// Renews `current` for the same key, if it is due, is not valid yet, lacks a name, or `force` is set. As nodes
+    /// require, the renewal keeps all names and expires later.
     ///
     /// # Errors
     /// If the certificate is revoked, or the CA's files cannot be used.
@@ -98,17 +98,18 @@ impl Signer<'_> {
                 .cloned(),
         );
         let left = current.time_left();
-        if !force && names == current.names && left > self.topology.renewal_window() {
+        let is_due = current.is_premature() || left <= self.topology.renewal_window();
+        if !force && !is_due && names == current.names {
             return Ok(Renewal::NotDue);
         }
 
         let valid_for = profile.valid_for.max(left + Duration::from_secs(1));
         let renewed = authority.certify(&current.key, names, &profile.uri, valid_for)?;
-        if renewed.expires_at_s <= current.expires_at_s && renewed.names == current.names {
+        if !renewed.supersedes(current) && renewed.names == current.names {
             return Ok(Renewal::NotDue);
         }
         ensure!(
-            renewed.expires_at_s > current.expires_at_s,
+            renewed.supersedes(current),
             "the {} certificate of {} needs a new name, but already lasts as long as its CA. Delete it, and run `kmsctl setup`",
             profile.kind,
             profile.holder
@@ -203,7 +204,7 @@ impl Signer<'_> {
 /// If the file cannot be written.
 pub fn update_file(path: &Path, certificate: &Certificate) -> anyhow::Result<()> {
     match Certificate::read(path) {
-        Ok(old) if old.key == certificate.key && old.expires_at_s < certificate.expires_at_s => {
+        Ok(old) if old.key == certificate.key && certificate.supersedes(&old) => {
             write_public(path, certificate.pem().as_bytes())
         }
         _ => Ok(()),

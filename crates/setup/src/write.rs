@@ -14,11 +14,13 @@
 //!
 //! A region on Kubernetes gets the files of `kubernetes.rs` instead of each node's `kmsd.toml` and `root.key`.
 
+mod clock;
 mod configs;
 mod expectations;
 mod kubernetes;
 mod people;
 
+pub use clock::clock_warnings;
 pub use people::{awaited_requests, leftover_certificates, operator_folder};
 
 use crate::ansible::write_inventory;
@@ -362,7 +364,7 @@ impl Writer<'_> {
                 .as_ref()
                 .is_none_or(|current| current.time_left() <= self.topology.renewal_window())
         };
-        if fits && !is_due() {
+        if fits && !is_due() && !current.as_ref().is_some_and(Certificate::is_premature) {
             return Ok(());
         }
 
@@ -373,20 +375,22 @@ impl Writer<'_> {
             keeps_copies: true,
         };
 
-        if let Some(current) = current {
-            signer.record(&current)?;
+        if let Some(current) = &current {
+            signer.record(current)?;
             let is_revoked = authority
                 .read_list(&RevocationList::path(&paths.authorities, &profile.authority))?
-                .revokes(&current);
+                .revokes(current);
             let may_keep_key = is_key_elsewhere || (fits && !is_revoked);
             if may_keep_key && is_key_suitable {
-                match signer.renew(profile, &current, true)? {
+                match signer.renew(profile, current, true)? {
                     Renewal::Renewed(renewed) => {
                         update_file(&files.certificate, &renewed)?;
                         self.written.push(files.certificate);
                         return Ok(());
                     }
                     Renewal::NotDue => return Ok(()),
+                    // The next certificate from another CA may have been installed early on purpose.
+                    Renewal::External if fits && !is_due() => return Ok(()),
                     Renewal::External => {}
                 }
             }

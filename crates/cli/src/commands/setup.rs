@@ -27,7 +27,7 @@ use kms_setup::generated::Generated;
 use kms_setup::record::RegionRecord;
 use kms_setup::seals::RegionSeals;
 use kms_setup::topology::{EXAMPLE, KUBERNETES_EXAMPLE, Topology};
-use kms_setup::write::{Paths, awaited_requests, leftover_certificates, write};
+use kms_setup::write::{Paths, awaited_requests, clock_warnings, leftover_certificates, write};
 use serde_json::json;
 
 use self::apply::Apply;
@@ -103,11 +103,13 @@ impl Setup {
         topology.check_choices(&record).map_err(usage)?;
         topology.use_defaults_of(&record);
 
+        let clock_warnings = clock_warnings(&topology, &paths).map_err(usage)?;
         let written = write(&topology, &paths).map_err(usage)?;
         let written: Vec<String> = written.iter().map(|path| path.display().to_string()).collect();
 
         let next = next_steps(&topology, &absolute(plan)?, &paths, &written)?;
         let warnings = [
+            clock_warnings,
             topology.warnings(),
             seals::former_seals(&topology, &paths.out)?,
             seals::missing_files(&topology, &paths.out, &written),

@@ -82,6 +82,17 @@ impl Certificate {
         end.duration_since(SystemTime::now()).unwrap_or_default()
     }
 
+    /// Whether its validity has not begun, so that the issuer's clock was ahead of this one.
+    pub(crate) fn is_premature(&self) -> bool {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(self.starts_at_s.max(0).unsigned_abs())
+            > SystemTime::now()
+    }
+
+    /// Whether it is preferable to `other`: valid now while the other is not yet, or else valid for longer.
+    pub(crate) fn supersedes(&self, other: &Self) -> bool {
+        (!self.is_premature(), self.expires_at_s) > (!other.is_premature(), other.expires_at_s)
+    }
+
     pub(crate) fn pem(&self) -> String {
         let lines: Vec<String> = self.der.chunks(48).map(|line| STANDARD.encode(line)).collect();
         format!(

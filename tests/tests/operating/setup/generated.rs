@@ -5,6 +5,7 @@ use kms_harness::certificates::Certificate;
 use kms_harness::programs::shell;
 use kms_harness::scratch::Scratch;
 use kms_harness::summary::skipped;
+use rcgen::{CertificateParams, Issuer, KeyPair, SanType};
 use rustls::RootCertStore;
 use rustls::server::WebPkiClientVerifier;
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -221,6 +222,63 @@ async fn each_change_of_certificates_raises_the_revision_by_one() -> anyhow::Res
         shell(folder, script).await?;
         assert_eq!(revision(folder)?, before + raise, "{script}");
     }
+    scratch.passed();
+    Ok(())
+}
+
+/// Signs a certificate again for the same key and names, as a clock that is a day ahead would.
+fn move_to_tomorrow(folder: &Path, stem: &str, issuer_stem: &str) -> anyhow::Result<()> {
+    let read_key = |stem: &str| {
+        let pem = fs::read_to_string(folder.join(format!("{stem}-key.pem")))?;
+        anyhow::Ok(KeyPair::from_pem(&pem)?)
+    };
+    let path = folder.join(format!("{stem}.pem"));
+    let current = Certificate::read(&path)?;
+
+    let mut params = CertificateParams::new(current.names)?;
+    if !current.uri.is_empty() {
+        params
+            .subject_alt_names
+            .push(SanType::URI(current.uri.try_into()?));
+    }
+    let tomorrow = |seconds: i64| UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs() + 86_400);
+    params.not_before = tomorrow(current.starts_at_s).into();
+    params.not_after = tomorrow(current.expires_at_s).into();
+
+    let issuer = Issuer::new(CertificateParams::default(), read_key(issuer_stem)?);
+    Ok(fs::write(
+        path,
+        params.signed_by(&read_key(stem)?, &issuer)?.pem(),
+    )?)
+}
+
+#[tokio::test]
+async fn certificates_from_a_clock_that_was_ahead_are_reissued() -> anyhow::Result<()> {
+    const CA: &str = "authorities/admin-ca";
+    let mut scratch = Scratch::new("setup-premature")?;
+    let out = scratch.path().join("out");
+    set_up(scratch.path(), "").await?;
+    let stems = [CA, "us-east-1/node-1/tls/admin", "operators/bob/operator"];
+    for stem in stems {
+        move_to_tomorrow(&out, stem, CA)?;
+    }
+
+    let printed = set_up(scratch.path(), "").await?;
+    assert!(
+        printed.contains("3 certificates had a start in the future"),
+        "{printed}"
+    );
+    assert!(!printed.contains("-key.pem"), "{printed}");
+    for stem in stems.into_iter().chain(["us-east-1/node-1/tls/admin-ca"]) {
+        let starts_at_s = Certificate::read(&out.join(format!("{stem}.pem")))?.starts_at_s;
+        assert!(starts_at_s < jiff::Timestamp::now().as_second(), "{stem}");
+    }
+
+    let printed = set_up(scratch.path(), "").await?;
+    assert!(
+        printed.starts_with("All files are up to date") && !printed.contains("future"),
+        "{printed}"
+    );
     scratch.passed();
     Ok(())
 }

@@ -32,7 +32,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 const AFTER_HELP: &str = "\
-A certificate is due when it has less than a third of the topology's valid_days left, or lacks one of its host names.
+A certificate is due when it has less than a third of the topology's valid_days left, is not valid yet, or lacks one of its host names.
 The command needs the CAs' keys, but no root key, operator's key or quorum. It is safe to repeat.
 If it misses a node, it renews the others and then fails. See docs/operations/certificates.md.";
 
