@@ -3,7 +3,7 @@
 use crate::topology::{Listener, Node, Topology, merge};
 use crate::witness::restrict;
 use std::collections::BTreeMap;
-use std::net::Ipv6Addr;
+use std::net::IpAddr;
 
 const HEADER: &str = "# Written by `kmsctl setup`. Put your own settings under [settings] in the topology.\n\
                       # docs/reference/configuration.md describes every setting.\n";
@@ -52,19 +52,16 @@ fn basic_config(
         toml::Value::from(topology.data_dir.as_str())
     );
 
-    text += &listener_sections(topology, node, with_crl);
+    text += &listener_sections(topology, node, with_crl)?;
     text += &console_section(topology, node)?;
     text += &storage_sections(topology)?;
     Ok(text)
 }
 
-fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> String {
-    // `kmsd` accepts only loopback addresses in development mode.
-    let any = match node.host.parse::<Ipv6Addr>() {
-        Ok(_) if topology.is_development() => "[::1]",
-        Ok(_) => "[::]",
-        Err(_) if topology.is_development() => "127.0.0.1",
-        Err(_) => "0.0.0.0",
+fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> anyhow::Result<String> {
+    let address = match topology.listen_address(node)? {
+        IpAddr::V4(address) => address.to_string(),
+        IpAddr::V6(address) => format!("[{address}]"),
     };
 
     let mut text = String::new();
@@ -79,7 +76,7 @@ fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> Str
             continue;
         }
         text += &format!(
-            "[{name}]\nlisten = \"{any}:{}\"\ncertificate = \"tls/{name}.pem\"\nkey = \"tls/{name}-key.pem\"\nca = \
+            "[{name}]\nlisten = \"{address}:{}\"\ncertificate = \"tls/{name}.pem\"\nkey = \"tls/{name}-key.pem\"\nca = \
              \"tls/{name}-ca.pem\"\n",
             node.port(listener)
         );
@@ -93,15 +90,18 @@ fn listener_sections(topology: &Topology, node: &Node, with_crl: &[&str]) -> Str
     }
 
     text += &format!(
-        "# AWS clients must trust tls/client-ca.pem (set AWS_CA_BUNDLE).\n[http]\nlisten = \"{any}:{}\"\ncertificate = \
+        "# AWS clients must trust tls/client-ca.pem (set AWS_CA_BUNDLE).\n[http]\nlisten = \"{address}:{}\"\ncertificate = \
          \"tls/client.pem\"\nkey = \"tls/client-key.pem\"\n\n[metrics]\nlisten = \"127.0.0.1:{}\"\n",
         node.port(Listener::Http),
         node.port(Listener::Metrics)
     );
     if topology.serves_shared_host(&node.region) {
-        text += &format!("\n[probes]\nlisten = \"{any}:{}\"\n", node.port(Listener::Probes));
+        text += &format!(
+            "\n[probes]\nlisten = \"{address}:{}\"\n",
+            node.port(Listener::Probes)
+        );
     }
-    text
+    Ok(text)
 }
 
 /// Returns the sections for backups, the object store and the audit trail.

@@ -4,6 +4,7 @@ mod defaults;
 mod endpoints;
 mod failover;
 mod kubernetes;
+mod listen;
 mod settings;
 mod storage;
 mod validate;
@@ -48,6 +49,7 @@ kmip_rsa = false                # Optional: true gives the KMIP listeners RSA ke
 home_region = "us-east-1"       # Optional: manages the first account [default: first site by name]
 mode = "production"             # Optional: "development" listens on loopback only [default: production]
 data_dir = "/var/lib/concord"   # Optional: each node's data folder [default: /var/lib/concord]
+# listen = "host"               # Optional: the nodes' IP address, or "host" for each one's HOST [default: all]
 valid_days = 365                # Optional: lifetime of certificates [default: 365]
 
 [backup]                        # Required in a new production installation; `backup = false` above declines
@@ -158,6 +160,8 @@ pub struct Topology {
     /// `production` or `development`.
     #[serde(default = "default_mode")]
     pub mode: String,
+    /// See [`Topology::listen_address`].
+    listen: Option<listen::Listen>,
     /// The lifetime of node and operator certificates, in days. Development mode allows less than one.
     #[serde(default = "default_valid_days")]
     pub valid_days: f64,

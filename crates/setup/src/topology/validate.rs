@@ -45,6 +45,7 @@ impl Topology {
         self.validate_endpoints()?;
         self.validate_failover()?;
         self.validate_settings()?;
+        self.validate_listen()?;
         self.validate_listeners()
     }
 

@@ -282,3 +282,43 @@ async fn certificates_from_a_clock_that_was_ahead_are_reissued() -> anyhow::Resu
     scratch.passed();
     Ok(())
 }
+
+#[tokio::test]
+async fn one_setting_chooses_the_address_of_every_listener() -> anyhow::Result<()> {
+    const OTHERS: &str =
+        "kmip = true\nendpoints.sa-east-1.host = 'kms.test'\nregions.sa-east-1.1 = '127.0.0.3:7130'";
+    let mut scratch = Scratch::new("setup-listen")?;
+    let folder = scratch.path();
+
+    for (listen, own, of_others) in [
+        ("'host'", "127.0.0.3", "127.0.0.1"),
+        ("'::1'", "[::1]", "[::1]"),
+        ("{ '127.0.0.3' = '127.0.0.4' }", "127.0.0.4", "127.0.0.1"),
+    ] {
+        set_up(folder, &format!("{OTHERS}\nlisten = {listen}")).await?;
+        let config: toml::Table =
+            fs::read_to_string(folder.join("out/sa-east-1/node-1/kmsd.toml"))?.parse()?;
+        for section in ["client", "admin", "raft", "replication", "kmip", "http", "probes"] {
+            let address = config[section]["listen"].as_str().unwrap();
+            assert!(address.starts_with(&format!("{own}:713")), "{listen}: {address}");
+        }
+        assert_eq!(config["metrics"]["listen"].as_str(), Some("127.0.0.1:7135"));
+        assert_contains(folder, US_CONFIG, &format!("listen = \"{of_others}:7113\""));
+    }
+
+    for (fields, cause) in [
+        (
+            "listen = 'host'\nregions.sa-east-1.1 = 'localhost:7130'",
+            "needs IP addresses",
+        ),
+        ("listen = '127.0.0.1:7100'", "not an IP address"),
+        ("listen = { mistyped = '127.0.0.2' }", "not the HOST of a node"),
+        ("listen = '0.0.0.0'", "only loopback"),
+        ("listen = 1", "a table with an IP address for each HOST"),
+    ] {
+        let error = set_up(folder, fields).await.unwrap_err().to_string();
+        assert!(error.contains(cause), "{fields}: {error}");
+    }
+    scratch.passed();
+    Ok(())
+}

@@ -36,6 +36,10 @@ const CASES: &[(&str, &str)] = &[
     ("home_region = 'eu-west-1'", "has its home in us-east-1"),
     ("data_dir = 'other'", "kmsd.toml (data_dir)"),
     ("mode = 'production'", ", mode, "),
+    (
+        "listen = '127.0.0.3'",
+        "kmsd.toml (admin, client, http, kmip, probes, raft, replication)",
+    ),
     ("valid_days = 3000", "Install the files that were written"),
     ("backup.folder = 'HERE/other'", "writes its backups to"),
     ("backup.url = 's3://bucket/backups'", "set exactly one of"),
