@@ -14,6 +14,15 @@
         fail_msg: "{{ concord_conflict | default('') }}"
         quiet: true
 
+    # Only -e overrides a task's variables.
+    - name: Check that the steps on your own machine run without sudo
+      vars:
+        ansible_become: false
+      ansible.builtin.assert:
+        that: not ansible_become | bool
+        fail_msg: Omit -e ansible_become. The playbook uses sudo where it needs to.
+        quiet: true
+
 - name: Install the nodes
   hosts: concord_nodes
   gather_facts: false

@@ -18,13 +18,14 @@
     - name: List the files of the node's folder
       vars:
         present_keys: "{{ installed | map('basename') | select('in', concord_root_key_files) | list }}"
+        # Unlike the keyword `become`, this also overrides the variables of the inventory.
+        ansible_become: false
       ansible.builtin.find:
         paths: ["{{ folder }}", "{{ folder }}/tls"]
         # A node replaces or deletes its root key files when its seals change, so only a new node gets missing ones.
         excludes: "{{ ['kmsd.toml*'] + (present_keys if is_new else concord_root_key_files) }}"
         get_checksum: true
       delegate_to: localhost
-      become: false
       register: concord_wanted
 
     # Both this playbook and `cp -R` leave the hidden copy. Dropping an edit could drop a seal or the approvals.

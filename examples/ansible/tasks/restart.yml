@@ -18,7 +18,8 @@
         {{ '--allow-outage' if concord_allow_outage | default(false) | bool else '' }}
         {{ '--allow-sealed' if concord_allow_sealed | default(false) | bool else '' }}
       delegate_to: localhost
-      become: false
+      vars:
+        ansible_become: false
       register: concord_check
       changed_when: false
 
@@ -32,7 +33,8 @@
     - name: Wait until the node is back in its region
       ansible.builtin.command: "{{ kmsctl }} region wait-for-node {{ concord_node_id }} --wait {{ wait }}"
       delegate_to: localhost
-      become: false
+      vars:
+        ansible_become: false
       changed_when: false
       when:
         - (concord_check.stdout | from_json).Restart

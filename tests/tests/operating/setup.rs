@@ -6,6 +6,7 @@ mod changes;
 mod generated;
 mod kmip;
 pub(crate) mod manual;
+mod playbook;
 mod renewal;
 mod retirement;
 mod runbooks;
