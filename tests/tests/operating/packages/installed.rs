@@ -61,7 +61,25 @@ async fn check_debian_package(package: &Path, glibc: &str, scratch: &Path) -> an
 
     let root = empty_debian_root(scratch)?;
     dpkg(&root, &["--install", &package.display().to_string()])?;
+    check_needrestart(&root)?;
     check_dev_server(&root.join("usr/bin/kmsd")).await
+}
+
+/// needrestart evaluates the file as Perl, and looks up each unit in the patterns that it adds.
+fn check_needrestart(root: &Path) -> anyhow::Result<()> {
+    const LOOK_UP: &str = r#"
+        our %nrconf = (override_rc => { qr(^dbus) => 0 });
+        defined(do shift) or die $@ || $!;
+        for my $unit (@ARGV) {
+            print "$unit=$nrconf{override_rc}{$_} " for grep { $unit =~ /$_/ } keys %{$nrconf{override_rc}};
+        }"#;
+
+    let overrides = run(Command::new("perl")
+        .args(["-e", LOOK_UP])
+        .arg(root.join("etc/needrestart/conf.d/concord-kms.conf"))
+        .args(["kmsd.service", "dbus.service", "haproxy.service"]))?;
+    assert_eq!(overrides, "kmsd.service=0 dbus.service=0 ");
+    Ok(())
 }
 
 async fn check_rpm(package: &Path, glibc: &str, scratch: &Path) -> anyhow::Result<()> {
