@@ -125,6 +125,13 @@ groups:
         annotations:
           summary: "The snapshot of {{ $labels.instance }} is unreadable, or was in the last hour."
           runbook: "Do not restart the node while `kmsctl status` reports it. Then check the disk: docs/operations/monitoring.md."
+      - alert: KmsSnapshotFailing
+        expr: kms_snapshot_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to write a snapshot, so its log grows."
+          runbook: "`kmsctl status` names the cause: docs/operations/monitoring.md."
       - alert: KmsRestartPending
         expr: kms_config_unloaded_sections > 0
         for: 30m

@@ -95,6 +95,8 @@ catalog! {
     DiskFull = "disk_full", "kms_disk_changes_refused", "KmsDiskFull", "operations/monitoring";
     /// A node cannot read its snapshot, and has not replaced it yet.
     SnapshotDamaged = "snapshot_damaged", "kms_snapshot_damaged", "KmsSnapshotDamaged", "operations/monitoring";
+    /// A node keeps failing to write a snapshot.
+    SnapshotFailing = "snapshot_failing", "kms_snapshot_failing", "KmsSnapshotFailing", "operations/monitoring";
     /// The leader's entries do not reach nodes that respond.
     LogStalled = "log_stalled", "kms_raft_stalled", "KmsLogStalled", "operations/monitoring";
     /// A node of a region that has quorum does not respond.

@@ -240,6 +240,18 @@ impl SnapshotStore {
         state_hash: StateHash,
         rows: impl IntoIterator<Item = (Key, Value)>,
     ) -> Result<SnapshotInfo, StorageError> {
+        let written = self.write(last, meta, state_hash, rows);
+        self.shared.checks.record_write(written.as_ref().err());
+        written
+    }
+
+    fn write<Key: AsRef<[u8]>, Value: AsRef<[u8]>>(
+        &self,
+        last: LogMark,
+        meta: Bytes,
+        state_hash: StateHash,
+        rows: impl IntoIterator<Item = (Key, Value)>,
+    ) -> Result<SnapshotInfo, StorageError> {
         // Estimate the size from the previous snapshot, which stays on disk until this one is complete.
         let last_bytes = self.current().map_or(0, |info| info.size_bytes);
         self.check_disk_space(last_bytes + last_bytes / 4)?;

@@ -57,6 +57,7 @@ impl AdminCall {
                 .map(milliseconds),
             restart_problems,
             snapshot_damage: self.raft.snapshot_health().damage,
+            snapshot_failure: self.raft.snapshot_health().write_failure,
             expiring_keys: key_warnings::expiring(&self.service.refused_keys, view, now),
             needed_keys_pending_deletion: key_warnings::pending_deletion(&self.service, view, now),
             configuration,

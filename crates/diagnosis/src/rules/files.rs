@@ -1,15 +1,20 @@
-//! Files of a running node that would prevent its next start.
+//! Files of a running node that would prevent its next start, or that it cannot write.
 
 use super::nodes::nodes_where;
 use crate::text::nodes;
 use crate::topology::Region;
 use crate::{Problem, ProblemKind};
+use kms_proto::admin::v1::NodeHealth;
 
 pub(super) fn check(region: &Region<'_>) -> Vec<Problem> {
-    [snapshot_damaged(region), restart_would_fail(region)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        snapshot_damaged(region),
+        snapshot_failing(region),
+        restart_would_fail(region),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn snapshot_damaged(region: &Region<'_>) -> Option<Problem> {
@@ -29,6 +34,33 @@ fn snapshot_damaged(region: &Region<'_>) -> Option<Problem> {
         .advice(
             "Do not restart: the node rewrites the snapshot from its memory. If this lasts, its log says why, \
              such as a full disk or a folder that it cannot write.",
+        );
+    Some(problem)
+}
+
+/// Returns why a node cannot write snapshots, unless another problem covers that.
+fn snapshot_failure(health: &NodeHealth) -> Option<&String> {
+    let is_explained = health.disk_full || health.snapshot_damage.is_some();
+    health.snapshot_failure.as_ref().filter(|_| !is_explained)
+}
+
+fn snapshot_failing(region: &Region<'_>) -> Option<Problem> {
+    let ids = nodes_where(region, |health| snapshot_failure(health).is_some())?;
+    let first = region
+        .node_health()
+        .find_map(|(_, health)| snapshot_failure(health))?;
+    let summary = format!(
+        "Snapshots keep failing on {} of {}: {first}.",
+        nodes(&ids),
+        region.name
+    );
+
+    let problem = Problem::warning(ProblemKind::SnapshotFailing, region, summary)
+        .effect(
+            "The log grows until the disk is full, a restart takes longer, and a destruction cannot finish.",
+        )
+        .advice(
+            "Correct the cause, such as the owner of the folder or a lack of space. The node keeps trying.",
         );
     Some(problem)
 }

@@ -18,3 +18,17 @@ fn stuck_follower_is_blamed_on_the_damaged_snapshot() {
     world.health(US, |health| health.snapshot_damage = None);
     world.expect(&[(Kind::LogStalled, Warning, US)]);
 }
+
+#[test]
+fn failing_snapshot_is_reported_unless_damage_explains_it() {
+    let mut world = World::healthy();
+    world.health(US, |health| {
+        health.snapshot_failure = Some("permission denied".to_owned())
+    });
+    world.expect(&[(Kind::SnapshotFailing, Warning, US)]);
+
+    world.health(US, |health| {
+        health.snapshot_damage = Some("it is missing".to_owned())
+    });
+    world.expect(&[(Kind::SnapshotDamaged, Failing, US)]);
+}

@@ -141,6 +141,7 @@ kms_secrets_to_rewrap Secrets that a replaced wrapping key still wraps.
 kms_serving 1 if the node serves callers, else 0.
 kms_snapshot_bytes Size of the node's newest snapshot.
 kms_snapshot_damaged 1 if the node cannot read its snapshot and has not replaced it yet, else 0.
+kms_snapshot_failing 1 if the node keeps failing to write a snapshot, else 0.
 kms_snapshot_failures_total Times that the running node has found its snapshot unreadable.
 kms_split_brain_peers Reachable peer regions whose failover decisions conflict with this region's.
 kms_stand_in_incomplete 1 if a stand-in partner or a load balancer is not set up to keep revocations in force.

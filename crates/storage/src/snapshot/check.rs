@@ -13,6 +13,9 @@ use crate::error::StorageError;
 /// How long a snapshot is trusted while nothing suggests that it is damaged.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(3_600);
 
+/// The number of failed snapshots in a row from which they are reported. A single failure is only retried.
+const REPORTED_FAILURES_MIN: u32 = 3;
+
 /// What the checks of a node's snapshots have found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotHealth {
@@ -20,6 +23,8 @@ pub struct SnapshotHealth {
     pub damage: Option<String>,
     /// How often the snapshot has become unreadable since the store was opened.
     pub times_damaged: u64,
+    /// Why new snapshots keep failing. It stays set until one has been written.
+    pub write_failure: Option<String>,
 }
 
 /// Changes whenever a program writes or replaces a file, or sets its owner or mode.
@@ -50,6 +55,8 @@ struct Results {
     health: SnapshotHealth,
     /// The file that was last written or verified, and when.
     trusted: Option<(FileVersion, Instant)>,
+    /// The attempts to write a snapshot that have failed since the last success.
+    failed_writes: u32,
 }
 
 impl Checks {
@@ -57,6 +64,17 @@ impl Checks {
     pub(super) fn trust(&self, path: &Path) {
         let version = FileVersion::of(path);
         self.lock().trusted = version.map(|version| (version, Instant::now()));
+    }
+
+    /// Records an attempt to write a snapshot, and its error if it failed.
+    pub(super) fn record_write(&self, error: Option<&StorageError>) {
+        let mut results = self.lock();
+        results.failed_writes = error.map_or(0, |_| results.failed_writes.saturating_add(1));
+
+        // A state that is too large stays so, and is not tried again for a long time.
+        let is_lasting = results.failed_writes >= REPORTED_FAILURES_MIN
+            || matches!(error, Some(StorageError::TooLarge { .. }));
+        results.health.write_failure = error.filter(|_| is_lasting).map(ToString::to_string);
     }
 
     /// Makes the next check verify the snapshot.

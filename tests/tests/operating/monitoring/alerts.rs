@@ -86,6 +86,7 @@ const SYNTHETIC: &[(&str, &str)] = &[
         "kms_revoked_serial_numbers{listener=\"x\",node=\"a\"} 0\nkms_revoked_serial_numbers{listener=\"x\",node=\"b\"} 1\n",
     ),
     ("KmsSnapshotDamaged", "kms_snapshot_damaged 1\n"),
+    ("KmsSnapshotFailing", "kms_snapshot_failing 1\n"),
     ("KmsRestartPending", "kms_config_unloaded_sections 1\n"),
     ("KmsRestartWouldFail", "kms_restart_problems 1\n"),
     ("KmsRotationWaiting", "kms_rotation_waiting 1\n"),

@@ -129,3 +129,32 @@ async fn damage_the_snapshot(cluster: &Cluster, node: &NodeName) -> anyhow::Resu
     assert_eq!(gauge(cluster, node, "kms_snapshot_failures_total")?, 1.0);
     Ok(())
 }
+
+/// A file in the place of the folder stops even root.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn status_warns_until_a_snapshot_can_be_written() -> anyhow::Result<()> {
+    let every_entries = 200;
+    let cluster = TestCluster::start_with("snapshot-failing", &[US], 1, |plan| {
+        plan.snapshot_every_entries = Some(every_entries);
+    })
+    .await?;
+    let node = NodeName::new(US, 1);
+    let folder = cluster.node(&node).data().join("snapshots");
+    fs::remove_dir(&folder)?;
+    fs::write(&folder, "")?;
+
+    let mut kms = any_kms(&cluster, US)?;
+    for _ in 0..every_entries {
+        create_key(&mut kms, false).await?;
+    }
+    reported(&cluster, "snapshot_failing", "Not a directory").await?;
+    assert_eq!(gauge(&cluster, &node, "kms_snapshot_failing")?, 1.0);
+
+    fs::remove_file(&folder)?;
+    fs::create_dir(&folder)?;
+    expect_resolved(&cluster, "snapshot_failing", US).await?;
+    assert!(cluster.status(&node).await?.snapshot_index > 0);
+    cluster.passed();
+    Ok(())
+}

@@ -82,6 +82,7 @@ fn read_raft(raft: &Node, status: &NodeStatus, view: &View) {
 
     let snapshot = raft.snapshot_health();
     gauge!("kms_snapshot_damaged").set(flag(snapshot.damage.is_some()));
+    gauge!("kms_snapshot_failing").set(flag(snapshot.write_failure.is_some()));
     counter!("kms_snapshot_failures_total").absolute(snapshot.times_damaged);
 }
 
