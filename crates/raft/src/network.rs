@@ -26,6 +26,6 @@ pub(crate) use piggyback::ExpectedEntries;
 pub(crate) use raft_network::NetworkFactory;
 pub use service::RaftService;
 pub(crate) use snapshot_inbox::SnapshotInbox;
-pub(crate) use snapshot_transfers::TransferProgress;
+pub(crate) use snapshot_transfers::{SnapshotTransfers, TransferProgress};
 pub(crate) use unknown_callers::CallerVerifier;
 pub(crate) use vote_stream::VoteStream;

@@ -38,6 +38,7 @@ pub(crate) use snapshot::{
 };
 pub use view::{AppliedId, View};
 
+use crate::network::SnapshotTransfers;
 use crate::node::levels::check_level_supported;
 use crate::type_config::{
     Entry, EntryReply, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig, term_of,
@@ -120,6 +121,11 @@ impl StateMachine {
 
     pub(crate) fn snapshot_request(&self) -> SnapshotRequest {
         self.schedule.request.clone()
+    }
+
+    /// Makes due snapshots wait while one of these transfers needs the log.
+    pub(crate) fn postpone_snapshots_for(&mut self, transfers: SnapshotTransfers) {
+        self.schedule.transfers = transfers;
     }
 
     /// Publishes the current state to readers.

@@ -1,7 +1,7 @@
 //! Transfers of the log, of snapshots and between regions finish over slow links.
 
 use kms_harness::calls::{CALL, any_kms, create_key, enabled, same_state_hash, status};
-use kms_harness::cluster::Endpoint;
+use kms_harness::cluster::{Endpoint, Plan};
 use kms_harness::disk_filling::change;
 use kms_harness::ledger::within;
 use kms_harness::namespace::isolated;
@@ -67,6 +67,49 @@ async fn log_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
 #[ignore = "long tier"]
 async fn snapshot_crosses_a_link_of_600_kbit() -> anyhow::Result<()> {
     isolated(async || follower_catches_up(36, 600, true).await).await
+}
+
+/// Each transfer takes long enough for the leader to be due for another snapshot, which keeps only twelve entries.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn follower_catches_up_although_the_transfer_outlasts_the_kept_log() -> anyhow::Result<()> {
+    isolated(async || {
+        let frequent = |plan: &mut Plan| plan.snapshot_every_entries = Some(50);
+        let cluster = TestCluster::start_with("outlasted-log", &[US], 3, frequent).await?;
+        let nodes = cluster.nodes();
+        let (leader, follower) = (&nodes[0], &nodes[2]);
+        lead(&cluster, leader).await?;
+        cluster.kill(follower)?;
+        let mut kms = cluster.kms(leader)?;
+        for _ in 0..80 {
+            let key = create_key(&mut kms, false).await?;
+            change(&mut kms, &key).await?;
+        }
+
+        let _limit = BandwidthLimit::towards(cluster.port(follower, Endpoint::Raft), 2_000)?;
+        cluster.start(follower)?;
+        let load = async {
+            loop {
+                create_key(&mut kms, false).await?;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let caught_up = until("the follower to catch up", CAUGHT_UP_WITHIN, || async {
+            let wanted = status(&cluster, leader).await?.applied_index;
+            let applied = cluster.status(follower).await?.applied_index;
+            anyhow::ensure!(applied >= wanted, "it is at {applied} of {wanted}");
+            Ok(())
+        });
+        tokio::select! {
+            result = load => return result,
+            result = caught_up => result?,
+        }
+
+        same_state_hash(&cluster, US).await?;
+        cluster.passed();
+        Ok(())
+    })
+    .await
 }
 
 /// The snapshot takes longer than the ten seconds after which the leader reports its progress.

@@ -1,7 +1,11 @@
 //! Tracks how far this node has sent a snapshot to each member. The member's log position does not show that.
+//!
+//! A transfer is useful only if the log still has the entries after its snapshot, so it also postpones the next snapshot,
+//! and with it the next purge.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::type_config::NodeId;
 
@@ -26,11 +30,15 @@ struct LastTransfer {
     progress: TransferProgress,
     /// A cancelled attempt may end after the next has started.
     running_attempts: usize,
+    /// When the member first responded to a running attempt. One that is down must not postpone anything.
+    responding_since: Option<Instant>,
+    /// The end of the time that the member gets after an attempt, to resume it or to fetch the later entries.
+    grace_until: Option<Instant>,
 }
 
-/// The last transfer to each member.
-#[derive(Default)]
-pub(crate) struct SnapshotTransfers(Mutex<BTreeMap<NodeId, LastTransfer>>);
+/// The last transfer to each member. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct SnapshotTransfers(Arc<Mutex<BTreeMap<NodeId, LastTransfer>>>);
 
 impl SnapshotTransfers {
     /// Returns the progress of the transfer to `member`, if one is running.
@@ -38,6 +46,13 @@ impl SnapshotTransfers {
         let transfers = self.lock();
         let running = transfers.get(&member).filter(|last| last.running_attempts > 0);
         running.map(|last| last.progress)
+    }
+
+    /// Whether a member needs the entries after the current snapshot, because it is receiving that or just has.
+    pub(crate) fn need_log(&self, now: Instant) -> bool {
+        self.lock()
+            .values()
+            .any(|last| last.responding_since.is_some() || last.grace_until > Some(now))
     }
 
     /// Starts an attempt, which runs until the result is dropped.
@@ -80,6 +95,7 @@ impl TransferAttempt<'_> {
     pub(super) fn record(&self, chunks: u64) {
         if let Some(last) = self.transfers.lock().get_mut(&self.member) {
             last.progress.sent_chunks = last.progress.sent_chunks.max(chunks);
+            last.responding_since.get_or_insert_with(Instant::now);
         }
     }
 }
@@ -88,6 +104,10 @@ impl Drop for TransferAttempt<'_> {
     fn drop(&mut self) {
         if let Some(last) = self.transfers.lock().get_mut(&self.member) {
             last.running_attempts -= 1;
+            // The slower the link, the more entries have accumulated, so the grace is as long as the attempt.
+            if let Some(since) = last.responding_since.take() {
+                last.grace_until = last.grace_until.max(Some(Instant::now() + since.elapsed()));
+            }
         }
     }
 }
@@ -113,5 +133,20 @@ mod tests {
 
         let _attempt = transfers.start(2, "second", 9);
         assert_eq!(sent(), Some(0));
+    }
+
+    #[test]
+    fn only_a_member_that_responds_needs_the_log() {
+        let transfers = SnapshotTransfers::default();
+        let much_later = Instant::now() + std::time::Duration::from_secs(3_600);
+
+        let attempt = transfers.start(2, "first", 9);
+        assert!(!transfers.need_log(Instant::now()));
+        attempt.record(0);
+        assert!(transfers.need_log(much_later));
+
+        let before_the_end = Instant::now();
+        drop(attempt);
+        assert!(transfers.need_log(before_the_end) && !transfers.need_log(much_later));
     }
 }

@@ -40,9 +40,10 @@ pub(super) async fn snapshot_when_quiet(node: Node) {
         let covered = current.map_or(0, |snapshot| snapshot.last.index);
         let is_quiet = applied.saturating_sub(applied_before) <= ENTRIES_PER_QUIET_INTERVAL_MAX;
         let is_log_long = applied.saturating_sub(covered) >= core.settings.quiet_snapshot_entries;
+        let is_log_needed = core.peers.transfers.need_log(std::time::Instant::now());
 
         // The builder retries after a disk error. If openraft drops the request, the next due snapshot is built.
-        if is_log_long && is_quiet && requested_for != Some(covered) {
+        if is_log_long && is_quiet && !is_log_needed && requested_for != Some(covered) {
             requested_for = Some(covered);
             if node.request_snapshot().await.is_err() {
                 // The Raft core has stopped, and reports why.

@@ -123,7 +123,7 @@ impl Node {
         let image_progress = image.progress();
         let feed = ImageFeed::new(image, &recovered.membership);
         let effects = EffectSender::new(effects, Arc::clone(&leads));
-        let machine = StateMachine::new(
+        let mut machine = StateMachine::new(
             recovered,
             snapshots.clone(),
             feed,
@@ -138,6 +138,7 @@ impl Node {
         disks.insert(0, Arc::new(data_disk));
         let local = Arc::new(LocalNode::new(Arc::clone(&disk), views.clone()));
         let peers = Arc::new(Peers::new(dial, Arc::clone(&local), settings.clone()));
+        machine.postpone_snapshots_for(peers.transfers.clone());
         let expected = ExpectedEntries::default();
         let network = NetworkFactory::new(Arc::clone(&peers), expected.clone());
         let log = RaftLog::new(disk.log().clone(), settings.append_bytes_max);

@@ -3,9 +3,14 @@
 //! openraft asks for a snapshot after a fixed number of entries, but a snapshot costs as much as the whole
 //! state. Waiting until the log has grown by half the size of the last snapshot keeps the cost per entry
 //! constant during heavy writes, and still limits the size of the log. A quiet node requests a snapshot sooner.
+//!
+//! A due snapshot also waits while a member needs the log for a transfer. The limit on the size of the log bounds that.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use crate::network::SnapshotTransfers;
 
 /// A snapshot up to this size is cheap, and is never postponed.
 const CHEAP_SNAPSHOT_BYTES_MAX: u64 = 16 << 20;
@@ -28,6 +33,7 @@ impl SnapshotRequest {
 #[derive(Default)]
 pub(super) struct SnapshotSchedule {
     pub(super) request: SnapshotRequest,
+    pub(super) transfers: SnapshotTransfers,
     /// The size of the proposals that this process has applied since it last started a snapshot.
     proposal_bytes: u64,
 }
@@ -40,9 +46,9 @@ impl SnapshotSchedule {
     /// Returns whether to start a snapshot, `entries` after one of `snapshot_bytes`.
     pub(super) fn try_start(&mut self, entries: u64, snapshot_bytes: u64) -> bool {
         let log_bytes = self.proposal_bytes + entries * ENTRY_OVERHEAD_BYTES;
+        let is_worthwhile = snapshot_bytes <= CHEAP_SNAPSHOT_BYTES_MAX || log_bytes >= snapshot_bytes / 2;
         let starts = self.request.0.swap(false, Ordering::SeqCst)
-            || snapshot_bytes <= CHEAP_SNAPSHOT_BYTES_MAX
-            || log_bytes >= snapshot_bytes / 2;
+            || (is_worthwhile && !self.transfers.need_log(Instant::now()));
         if starts {
             self.proposal_bytes = 0;
         }
