@@ -1,6 +1,7 @@
 //! Objects in an S3-compatible bucket. The `object_store` crate builds and signs the requests.
 
 mod client;
+pub(crate) mod conditions;
 mod multipart;
 mod transport;
 
@@ -13,9 +14,10 @@ use crate::store::Mode;
 use crate::{Entry, Error, ErrorKind, Result, Settings};
 use bytes::Bytes;
 use client::Clients;
+use conditions::Conditions;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{GetOptions, ListResult, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{GetOptions, ListResult, ObjectStore, ObjectStoreExt};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -35,6 +37,7 @@ const NOT_IMPLEMENTED: u16 = 501;
 pub(crate) struct Bucket {
     prefix: String,
     clients: Arc<Clients>,
+    pub(crate) conditions: Arc<Conditions>,
 }
 
 impl Bucket {
@@ -42,6 +45,7 @@ impl Bucket {
         Self {
             prefix: prefix.to_owned(),
             clients: Arc::new(Clients::new(settings, bucket)),
+            conditions: Arc::default(),
         }
     }
 
@@ -50,26 +54,16 @@ impl Bucket {
     }
 
     pub(crate) async fn write(&self, name: &str, bytes: Bytes, mode: Mode) -> Result<()> {
-        let client = self.clients.current().await?;
-        let path = self.path(name)?;
-        if mode == Mode::Create {
-            let created = client.put_opts(&path, bytes.clone().into(), PutMode::Create.into());
-            match created.await.map_err(cause) {
-                // Some servers have no conditional writes.
-                Err(error) if error.status() == Some(NOT_IMPLEMENTED) => self.check_absent(name).await?,
-                created => return created.map(drop),
-            }
+        match mode {
+            Mode::Create => self.create(name, bytes).await,
+            Mode::Replace => self.put(name, bytes).await,
         }
-        client.put(&path, bytes.into()).await.map(drop).map_err(cause)
     }
 
-    async fn check_absent(&self, name: &str) -> Result<()> {
-        match self.read(name, 0..1).await {
-            Ok(_) => Err(Error::already_exists()),
-            Err(error) if error.kind() == ErrorKind::Cold => Err(Error::already_exists()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-        }
+    async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let client = self.clients.current().await?;
+        let path = self.path(name)?;
+        client.put(&path, bytes.into()).await.map(drop).map_err(cause)
     }
 
     pub(crate) async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes> {

@@ -124,6 +124,12 @@ impl Store {
         }
     }
 
+    /// Whether a write has shown that the server ignores `If-None-Match`. [`Self::create`] then looks each name up first,
+    /// which stops every other writer but one that takes the name in the same moment.
+    pub fn ignores_conditions(&self) -> bool {
+        matches!(&self.backend, Backend::Bucket(bucket) if bucket.ignores_conditions())
+    }
+
     /// Returns the store's location.
     pub const fn location(&self) -> &Location {
         &self.location

@@ -9,7 +9,9 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use kms_object_store::{Settings, Store};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
@@ -33,6 +35,8 @@ pub enum Refusal {
 pub struct Rules {
     /// Denies every write to an existing object, and every write without `If-None-Match`.
     pub is_write_once: bool,
+    /// Replaces an object despite `If-None-Match`, as Garage does.
+    pub ignores_conditions: bool,
     /// Denies uploads without `x-amz-server-side-encryption`.
     pub requires_encryption: bool,
     /// The objects that were written before this time are in cold storage.
@@ -50,9 +54,9 @@ pub struct Traffic {
     pub bytes: u64,
 }
 
-#[derive(Default)]
 struct Shared {
     server: String,
+    bucket: Store,
     refusal: Mutex<Refusal>,
     traffic: Mutex<Traffic>,
     rules: Mutex<Rules>,
@@ -75,6 +79,11 @@ impl Shared {
 
         let is_cold = written_at? < rules.cold_before?;
         (request.method == Method::GET && is_cold).then_some((403, "InvalidObjectState"))
+    }
+
+    /// Whether a request is the conditional write of an object that the bucket is to replace anyway.
+    fn ignores_condition_of(&self, request: &Parts) -> bool {
+        self.rules.lock().unwrap().ignores_conditions && request.headers.contains_key("if-none-match")
     }
 
     /// Records the time of an upload, and returns whether its object is new.
@@ -118,7 +127,11 @@ impl S3Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let shared = Arc::new(Shared {
             server: server.endpoint().replace("http://", ""),
-            ..Shared::default()
+            bucket: server.store("")?,
+            refusal: Mutex::default(),
+            traffic: Mutex::default(),
+            rules: Mutex::default(),
+            written: Mutex::default(),
         });
         Ok(Self {
             sections: in_bucket(server, "backups")
@@ -126,6 +139,18 @@ impl S3Proxy {
             task: tokio::spawn(serve(listener, Arc::clone(&shared))),
             shared,
         })
+    }
+
+    /// Opens the prefix `backups` through this proxy, with further `[object_store]` settings in a file in `folder`.
+    pub fn store(&self, folder: &Path, settings: &str) -> anyhow::Result<Store> {
+        let file = folder.join("proxy.toml");
+        std::fs::write(
+            &file,
+            self.sections
+                .replace("[backup]", &format!("{settings}\n[backup]")),
+        )?;
+        let location = format!("s3://{BUCKET}/backups").parse()?;
+        Ok(Store::open(&location, Some(&Settings::load(&file)?))?)
     }
 
     pub fn refuse(&self, refusal: Refusal) {
@@ -173,6 +198,15 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
         return Ok(Response::builder()
             .status(status)
             .body(format!("<Error><Code>{code}</Code></Error>").into())?);
+    }
+
+    // The signature covers the condition, so the object makes way instead.
+    if shared.ignores_condition_of(&head) {
+        let path = head.uri.path().replace("%3D", "=").replace("%2B", "+");
+        shared
+            .bucket
+            .delete(path.trim_start_matches(&format!("/{BUCKET}/")))
+            .await?;
     }
 
     // A separate task forgets a failed upload even if the client has disconnected.

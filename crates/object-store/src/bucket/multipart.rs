@@ -62,6 +62,10 @@ impl Bucket {
 
     /// Joins the parts into the object `name`, unless another object has taken that name meanwhile.
     pub(crate) async fn complete(&self, name: &str, mut upload: Multipart) -> Result<()> {
+        if self.ignores_conditions() {
+            self.check_absent(name).await?;
+        }
+
         let completed = match upload.complete(&self.clients.conditional().await?).await {
             // Some servers have no conditional writes.
             Err(error) if error.status() == Some(NOT_IMPLEMENTED) => {

@@ -1,6 +1,8 @@
 //! Responses that a healthy S3 server does not produce on demand.
 
 use super::settings;
+use crate::bucket::conditions::Support;
+use crate::store::Backend;
 use crate::upload::BUCKET_PART_BYTES;
 use crate::{ErrorKind, Store};
 use std::io::Write;
@@ -24,6 +26,15 @@ impl Server {
     }
 
     async fn start_with(setting: &str, responses: Vec<String>) -> Self {
+        let server = Self::start_untested(setting, responses).await;
+        if let Backend::Bucket(bucket) = &server.store.backend {
+            bucket.conditions.get_or_init(|| Support::Evaluates);
+        }
+        server
+    }
+
+    /// Starts a server whose store has yet to find out whether it evaluates conditions.
+    async fn start_untested(setting: &str, responses: Vec<String>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut credentials = NamedTempFile::new().unwrap();
@@ -134,18 +145,50 @@ async fn web_server_is_not_mistaken_for_an_empty_bucket() {
     }
 }
 
+/// Creates two objects, and returns the method of each request, with `if` for a condition.
+async fn requests_for_two_objects(statuses: &[u16]) -> (String, bool) {
+    let responses = statuses.iter().map(|status| match status {
+        200 => response(200, ""),
+        404 => error(404, "NoSuchKey", ""),
+        _ => error(*status, "", ""),
+    });
+    let server = Server::start_untested("", responses.collect()).await;
+    for name in ["a", "b"] {
+        server.store.create(name, "new".into()).await.unwrap();
+    }
+
+    let describe = |head: &String| {
+        let condition = if head.contains("if-none-match: *") {
+            " if"
+        } else {
+            ""
+        };
+        format!("{}{condition}", &head[..3])
+    };
+    let requests: Vec<String> = server.requests().iter().map(describe).collect();
+    (requests.join(", "), server.store.ignores_conditions())
+}
+
 #[tokio::test]
-async fn server_without_conditional_writes_is_checked_before_writing() {
-    let responses = vec![
-        error(501, "NotImplemented", ""),
-        error(404, "NoSuchKey", ""),
-        response(200, ""),
-    ];
-    let server = Server::start(60, responses).await;
-    server.store.create("a", "new".into()).await.unwrap();
-    let requests = server.requests();
-    assert!(requests[0].contains("if-none-match: *") && requests[1].starts_with("GET /bucket/prefix/a "));
-    assert!(requests[2].starts_with("PUT ") && !requests[2].contains("if-none-match"));
+async fn names_are_looked_up_unless_the_server_evaluates_conditions() {
+    for (statuses, expected, is_ignored) in [
+        (&[404, 200, 412, 200][..], "GET, PUT if, PUT if, PUT if", false),
+        (&[403, 200, 403, 200], "GET, PUT if, PUT if, PUT if", false),
+        (&[404, 200, 200, 404, 200], "GET, PUT if, PUT if, GET, PUT", true),
+        (
+            &[404, 501, 404, 200, 404, 200],
+            "GET, PUT if, GET, PUT, GET, PUT",
+            false,
+        ),
+        (
+            &[404, 200, 400, 404, 200, 412],
+            "GET, PUT if, PUT if, GET, PUT if, PUT if",
+            false,
+        ),
+    ] {
+        let found = requests_for_two_objects(statuses).await;
+        assert_eq!(found, (expected.to_owned(), is_ignored));
+    }
 }
 
 #[tokio::test]

@@ -73,7 +73,16 @@ struct Archiver<'a> {
 impl Archiver<'_> {
     async fn run(mut self, health: &StoreHealth) {
         let mut retry_delay = POLL_INTERVAL;
+        let mut has_warned = false;
         loop {
+            let store = &self.backups.store.store;
+            if store.ignores_conditions() && !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(
+                    location = %store.location(),
+                    "the server ignores If-None-Match, so each name is looked up before it is written"
+                );
+            }
+
             match Box::pin(self.step()).await {
                 Ok(()) => {
                     health.succeeded(Purpose::LogArchive);

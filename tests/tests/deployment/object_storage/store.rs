@@ -5,6 +5,7 @@ use bytes::Bytes;
 use kms_harness::calls::SETTLED;
 use kms_harness::certificates::Authority;
 use kms_harness::s3::{ACCESS_KEY_ID, Options, S3Server, SECRET_ACCESS_KEY, write_credentials};
+use kms_harness::s3_proxy::S3Proxy;
 use kms_harness::scratch::Scratch;
 use kms_harness::wait::until;
 use kms_object_store::{ErrorKind, Location, Settings, Store};
@@ -30,6 +31,7 @@ async fn bucket_and_folder_keep_the_same_contract() -> anyhow::Result<()> {
     for store in [folder, server.store("some/prefix")?] {
         eprintln!("testing {}", store.location());
         check_contract(&store).await?;
+        assert!(!store.ignores_conditions());
     }
     until("the abandoned upload to be aborted", SETTLED, || async {
         let uploads = server.request("GET", "/concord?uploads=", &[], "").await?;
@@ -39,6 +41,31 @@ async fn bucket_and_folder_keep_the_same_contract() -> anyhow::Result<()> {
     .await?;
     Box::pin(check_object_lock(&server)).await?;
     Box::pin(check_errors(&server, scratch.path())).await?;
+    scratch.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn server_that_ignores_conditions_keeps_the_contract() -> anyhow::Result<()> {
+    let Some(server) = S3Server::start("ignored conditions").await? else {
+        return Ok(());
+    };
+    let mut scratch = Scratch::new("ignored-conditions")?;
+    let proxy = S3Proxy::start(&server).await?;
+    proxy.change_rules(|rules| rules.ignores_conditions = true);
+
+    let store = proxy.store(scratch.path(), "")?;
+    check_contract(&store).await?;
+    assert!(store.ignores_conditions());
+
+    // A process that has just started knows nothing about the server.
+    let restarted = proxy.store(scratch.path(), "")?;
+    let error = restarted
+        .create("large/contested", "other".into())
+        .await
+        .unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::AlreadyExists, "{error}");
     scratch.passed();
     Ok(())
 }
