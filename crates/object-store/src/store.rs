@@ -200,6 +200,27 @@ impl Store {
         Upload::new(self, name)
     }
 
+    /// Checks that a bucket accepts the requests of a large upload, which its policy may treat differently. The check
+    /// leaves a small object `name`, and is not repeated while that exists.
+    ///
+    /// # Errors
+    /// Fails if such an upload fails.
+    pub async fn check_large_uploads(&self, name: &str) -> Result<()> {
+        let Backend::Bucket(bucket) = &self.backend else {
+            return Ok(());
+        };
+        let uploading = async {
+            check_name(name)?;
+            // The last part of an upload may have any size.
+            let upload = bucket.append(name, None, Bytes::from_static(b"\n")).await?;
+            bucket.complete(name, upload).await
+        };
+        match Box::pin(uploading).await {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            uploaded => uploaded.map_err(self.failed("write", name)),
+        }
+    }
+
     /// Reads a whole object.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ pub enum Refusal {
     LostData(String),
 }
 
-/// The ways in which the bucket differs from a plain one. They apply to objects of a single part.
+/// The ways in which the bucket differs from a plain one.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Rules {
     /// Denies every write to an existing object, and every write without `If-None-Match`.
@@ -39,6 +39,8 @@ pub struct Rules {
     pub ignores_conditions: bool,
     /// Denies uploads without `x-amz-server-side-encryption`.
     pub requires_encryption: bool,
+    /// Applies the rules for writes to the parts of a multipart upload too, which cannot have their headers.
+    pub checks_parts: bool,
     /// The objects that were written before this time are in cold storage.
     pub cold_before: Option<Instant>,
     /// How long listings omit a new object.
@@ -70,7 +72,7 @@ impl Shared {
         let rules = *self.rules.lock().unwrap();
         let written_at = self.written.lock().unwrap().get(request.uri.path()).copied();
 
-        if request.method == Method::PUT {
+        if request.method == Method::PUT && (rules.checks_parts || !is_part(request.uri.query())) {
             let may_replace = written_at.is_some() || !request.headers.contains_key("if-none-match");
             let is_plain = !request.headers.contains_key("x-amz-server-side-encryption");
             let is_denied = (rules.is_write_once && may_replace) || (rules.requires_encryption && is_plain);
@@ -173,6 +175,10 @@ impl Drop for S3Proxy {
     }
 }
 
+fn is_part(query: Option<&str>) -> bool {
+    query.is_some_and(|query| query.contains("partNumber="))
+}
+
 async fn serve(listener: TcpListener, shared: Arc<Shared>) {
     while let Ok((socket, _)) = listener.accept().await {
         let shared = Arc::clone(&shared);
@@ -234,7 +240,8 @@ async fn send_and_record(
 ) -> anyhow::Result<Response<Incoming>> {
     // An upload is recorded in advance, so that no listing shows its object too early.
     let path = request.uri().path().to_owned();
-    let is_new_object = request.method() == Method::PUT && shared.record_upload(&path);
+    let is_new_object =
+        request.method() == Method::PUT && !is_part(request.uri().query()) && shared.record_upload(&path);
     let response = send(&shared.server, request).await;
 
     // The server fails an upload now and then. Forget that upload, because a write-once bucket accepts its retry.

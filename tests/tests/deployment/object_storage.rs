@@ -2,6 +2,7 @@
 
 mod backups;
 mod minio;
+mod policy;
 mod store;
 
 use kms_harness::documented_commands::fenced_blocks;

@@ -30,10 +30,12 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         .into_iter()
         .map(|(cause, text)| explain(topology, region, cause, text))
         .collect();
-    if problems
-        .iter()
-        .all(|problem| problem.code == ProblemKind::BackupStoreLocal)
-    {
+    if problems.iter().all(|problem| {
+        matches!(
+            problem.code,
+            ProblemKind::BackupStoreLocal | ProblemKind::ObjectStoreFailing
+        )
+    }) {
         problems.extend(unproved(region));
     }
     problems
@@ -80,6 +82,9 @@ fn explain(topology: &Topology<'_>, region: &Region<'_>, cause: &str, text: &str
         "on_data_disk" => problem(ProblemKind::BackupStoreLocal)
             .effect("The backups, and so every key without a replica, would be lost with that disk.")
             .advice("Move the folder to another machine's storage, or use a bucket."),
+        "no_large_uploads" => problem(ProblemKind::ObjectStoreFailing)
+            .effect("Backups will fail once they exceed 5 MiB. If backups are required, new keys may then wait.")
+            .advice("Correct the permissions or the bucket's policy. The leader checks again within two minutes."),
         "damaged" => problem(ProblemKind::BackupDamaged)
             .failing_if(is_required)
             .effect("A restore would fail or lack keys. If backups are required, new keys wait.")

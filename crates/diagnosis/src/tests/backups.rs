@@ -83,6 +83,7 @@ fn findings_fail_the_status_if_they_break_the_guarantee_of_required_backups() {
         ("not_shared", Kind::BackupStoreLocal, Warning, Failing),
         ("unseen_by_nodes", Kind::BackupStoreLocal, Warning, Warning),
         ("on_data_disk", Kind::BackupStoreLocal, Warning, Warning),
+        ("no_large_uploads", Kind::ObjectStoreFailing, Warning, Warning),
         ("damaged", Kind::BackupDamaged, Warning, Failing),
         ("rehearsal_failed", Kind::RestoreUnproved, Warning, Warning),
     ] {

@@ -23,13 +23,15 @@ pub enum Cause {
     UnseenByNodes,
     /// The only node's folder is in the file system of its data.
     OnDataDisk,
+    /// The bucket refuses multipart uploads, which a backup of over 5 MiB needs.
+    NoLargeUploads,
     /// A file that a restore needs is missing, unreadable or altered.
     Damaged,
     /// The last rehearsal failed.
     RehearsalFailed,
 }
 
-const NAMES: [(Cause, &str); 10] = [
+const NAMES: [(Cause, &str); 11] = [
     (Cause::UnknownStore, "unknown_store"),
     (Cause::OtherOwner, "other_owner"),
     (Cause::Replaced, "replaced"),
@@ -38,6 +40,7 @@ const NAMES: [(Cause, &str); 10] = [
     (Cause::NotShared, "not_shared"),
     (Cause::UnseenByNodes, "unseen_by_nodes"),
     (Cause::OnDataDisk, "on_data_disk"),
+    (Cause::NoLargeUploads, "no_large_uploads"),
     (Cause::Damaged, "damaged"),
     (Cause::RehearsalFailed, "rehearsal_failed"),
 ];

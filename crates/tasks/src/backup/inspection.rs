@@ -5,6 +5,7 @@ use super::coverage::{Coverage, Examined, Sharing};
 use super::findings::Cause;
 use super::sharing::Wait;
 use super::{Backups, Relation, StoreError};
+use kms_object_store::ErrorKind;
 use kms_platform::config::Mode;
 use kms_platform::object_stores::{Purpose, StoreHealth};
 use std::sync::atomic::Ordering;
@@ -79,6 +80,9 @@ async fn inspect(backups: &Backups, probes: &mut Probes) -> Result<Option<usize>
         backups.check_sharing(&last.name, Wait::ForAll).await?;
     }
     check_data_disk(backups, &coverage).await?;
+    if !probes.has_checked_uploads {
+        probes.has_checked_uploads = check_large_uploads(backups).await?;
+    }
 
     let store = &backups.store;
     let histories = store
@@ -103,6 +107,8 @@ async fn inspect(backups: &Backups, probes: &mut Probes) -> Result<Option<usize>
 #[derive(Default)]
 struct Probes {
     next: usize,
+    /// Whether this process has seen that the store accepts large uploads.
+    has_checked_uploads: bool,
 }
 
 impl Probes {
@@ -131,6 +137,20 @@ async fn find_unreadable(
         result?;
     }
     Ok(None)
+}
+
+/// Returns whether the store would accept a large backup. A refusal is only reported, because small ones still work.
+async fn check_large_uploads(backups: &Backups) -> Result<bool, StoreError> {
+    let name = backups.store.upload_check_name();
+    let problem = match backups.store.store.check_large_uploads(&name).await {
+        Ok(()) => None,
+        Err(error) if error.kind() == ErrorKind::Unreachable => return Err(error.into()),
+        Err(error) => Some(format!("the bucket refuses multipart uploads: {error}")),
+    };
+
+    let is_accepted = problem.is_none();
+    backups.findings.set(Cause::NoLargeUploads, problem);
+    Ok(is_accepted)
 }
 
 /// A single node has no other to confirm that its folder is shared. A development node may not need that.

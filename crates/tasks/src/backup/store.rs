@@ -281,6 +281,11 @@ impl BackupStore {
         format!("{}seals", self.prefix)
     }
 
+    /// Returns the name of the object that shows a multipart upload to have worked.
+    pub(super) fn upload_check_name(&self) -> String {
+        format!("{}checks/multipart-upload", self.prefix)
+    }
+
     /// Creates the folder if it is missing and that is allowed. A missing folder often means a missing mount.
     pub(super) async fn ensure_folder(&self) -> Result<(), StoreError> {
         if !self.store.is_missing_folder().await? {

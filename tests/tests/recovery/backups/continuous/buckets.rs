@@ -121,6 +121,41 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
+async fn new_bucket_that_denies_parts_is_reported_while_backups_are_small() -> anyhow::Result<()> {
+    let Some((scene, proxy, server)) = plan("denied-parts", 1).await? else {
+        return Ok(());
+    };
+    proxy.change_rules(|rules| {
+        rules.is_write_once = true;
+        rules.checks_parts = true;
+    });
+    let scene = scene.start().await?;
+    reported(
+        &scene.cluster,
+        "object_store_failing",
+        "refuses multipart uploads",
+    )
+    .await?;
+
+    // A new backup starts the next inspection at once.
+    proxy.change_rules(|rules| rules.checks_parts = false);
+    scene.cluster.kmsctl(&["backup", "create", "--to-store"])?;
+    until("the check to pass", SETTLED, || async {
+        let report = scene.cluster.kmsctl(&["status", "--output", "json"])?;
+        ensure!(!report.contains("object_store_failing"), "{report}");
+        Ok(())
+    })
+    .await?;
+    assert_eq!(
+        names(&server, "test-us-east-1-checks").await?,
+        ["multipart-upload"]
+    );
+    scene.cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn failed_upload_to_a_write_once_bucket_is_repeated() -> anyhow::Result<()> {
     let Some((mut scene, proxy, mut server)) = plan("failed-upload", 1).await? else {
         return Ok(());
