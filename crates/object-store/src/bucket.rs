@@ -10,7 +10,7 @@ pub(crate) use multipart::Multipart;
 
 use crate::error::causes;
 use crate::location::{is_segment, join_key};
-use crate::store::Mode;
+use crate::store::{Mode, Names};
 use crate::{Entry, Error, ErrorKind, Result, Settings};
 use bytes::Bytes;
 use client::Clients;
@@ -90,13 +90,13 @@ impl Bucket {
         response.bytes().await.map_err(cause)
     }
 
-    pub(crate) async fn list(&self, folder: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
+    pub(crate) async fn list(&self, folder: &str, names: Names<'_>, limit: usize) -> Result<Vec<Entry>> {
         // An object that the server repeats must not count towards the limit again.
         let mut entries = BTreeMap::new();
         let collect = |start: &str, page: ListResult| {
             entries.extend(page.objects.iter().filter_map(|object| {
                 let entry = Entry {
-                    name: child(start, &object.location).filter(|name| name.as_str() > after)?,
+                    name: child(start, &object.location).filter(|name| names.contain(name))?,
                     bytes: object.size,
                     modified: object.last_modified.into(),
                 };
@@ -108,7 +108,7 @@ impl Bucket {
                 ControlFlow::Break(())
             }
         };
-        self.read_pages(folder, after, limit, collect).await?;
+        self.read_pages(folder, names, limit, collect).await?;
         Ok(entries.into_values().take(limit).collect())
     }
 
@@ -118,7 +118,8 @@ impl Bucket {
             names.extend(page.common_prefixes.iter().filter_map(|path| child(start, path)));
             ControlFlow::Continue(())
         };
-        self.read_pages(folder, "", PAGE_KEYS_MAX, collect).await?;
+        self.read_pages(folder, Names::default(), PAGE_KEYS_MAX, collect)
+            .await?;
         names.sort_unstable();
         names.dedup();
         Ok(names)
@@ -128,7 +129,7 @@ impl Bucket {
     async fn read_pages(
         &self,
         folder: &str,
-        after: &str,
+        names: Names<'_>,
         keys_wanted: usize,
         mut collect: impl FnMut(&str, ListResult) -> ControlFlow<()>,
     ) -> Result<()> {
@@ -137,6 +138,9 @@ impl Bucket {
         if !start.is_empty() {
             start.push('/');
         }
+
+        let prefix = format!("{start}{}", names.start);
+        let after = names.after;
 
         let mut page_token = None;
         for _ in 0..PAGES_MAX {
@@ -147,7 +151,7 @@ impl Bucket {
                 page_token: page_token.clone(),
                 ..PaginatedListOptions::default()
             };
-            let prefix = Some(start.as_str()).filter(|start| !start.is_empty());
+            let prefix = Some(prefix.as_str()).filter(|prefix| !prefix.is_empty());
             let page = client.list_paginated(prefix, options).await.map_err(cause)?;
 
             if page_token.is_some() && page.page_token == page_token {

@@ -2,7 +2,7 @@
 
 use crate::blocking::{self, Threads};
 use crate::location::is_segment;
-use crate::store::Mode;
+use crate::store::{Mode, Names};
 use crate::{Entry, Error, ErrorKind, Result, Settings};
 use bytes::Bytes;
 use std::fs::{self, File, Metadata};
@@ -140,11 +140,15 @@ impl Folder {
         self.run(name, read).await
     }
 
-    pub(crate) async fn list(&self, folder: &str, after: &str, limit: usize) -> Result<Vec<Entry>> {
-        let after = after.to_owned();
+    pub(crate) async fn list(&self, folder: &str, names: Names<'_>, limit: usize) -> Result<Vec<Entry>> {
+        let (start, after) = (names.start.to_owned(), names.after.to_owned());
         let list = move |folder: &Path| {
+            let names = Names {
+                start: &start,
+                after: &after,
+            };
             let mut entries = Vec::new();
-            for name in names_in(folder)?.into_iter().filter(|name| *name > after) {
+            for name in names_in(folder)?.into_iter().filter(|name| names.contain(name)) {
                 if entries.len() == limit {
                     break;
                 }

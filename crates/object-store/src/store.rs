@@ -33,6 +33,19 @@ pub struct Patience {
     pub report: fn(&str),
 }
 
+/// The names that a listing selects: those that begin with `start`, and sort after `after`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Names<'a> {
+    pub(crate) start: &'a str,
+    pub(crate) after: &'a str,
+}
+
+impl Names<'_> {
+    pub(crate) fn contain(self, name: &str) -> bool {
+        name.starts_with(self.start) && name > self.after
+    }
+}
+
 /// The behaviour of a write if the object exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -272,11 +285,23 @@ impl Store {
     /// Fails if the store cannot be read.
     pub async fn list(&self, folder: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>> {
         let after = after.unwrap_or_default();
+        self.list_names(folder, Names { start: "", after }, limit).await
+    }
+
+    /// Like [`Self::list`], for the names that begin with `start`. Other objects in the folder cost no request.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read.
+    pub async fn list_starting_with(&self, folder: &str, start: &str, limit: usize) -> Result<Vec<Entry>> {
+        self.list_names(folder, Names { start, after: "" }, limit).await
+    }
+
+    async fn list_names(&self, folder: &str, names: Names<'_>, limit: usize) -> Result<Vec<Entry>> {
         let listing = async {
             check_folder(folder)?;
             match &self.backend {
-                Backend::Folder(root) => root.list(folder, after, limit).await,
-                Backend::Bucket(bucket) => self.patiently(|| bucket.list(folder, after, limit)).await,
+                Backend::Folder(root) => root.list(folder, names, limit).await,
+                Backend::Bucket(bucket) => self.patiently(|| bucket.list(folder, names, limit)).await,
             }
         };
         listing.await.map_err(self.failed("list", folder))

@@ -170,7 +170,10 @@ impl BackupStore {
     /// # Errors
     /// Fails if the folder or the bucket cannot be read.
     pub async fn list(&self) -> Result<Vec<StoredBackup>, StoreError> {
-        let entries = self.store.list("", Some(&self.prefix), LISTED_MAX).await?;
+        let entries = self
+            .store
+            .list_starting_with("", &self.prefix, LISTED_MAX)
+            .await?;
         let backups = entries.into_iter().filter_map(|entry| {
             let time = entry.name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?;
             let time = Timestamp::strptime(format!("{TIME}%z"), format!("{time}+0000")).ok()?;

@@ -117,6 +117,8 @@ async fn check_listings(store: &Store) -> anyhow::Result<()> {
         assert_eq!(names, expected, "after {after:?}");
         assert!(entries.iter().all(|entry| entry.bytes == 1));
     }
+    let entries = store.list_starting_with("list", "d", 9).await?;
+    assert_eq!(Vec::from_iter(entries.iter().map(|entry| &entry.name)), ["d"]);
     assert_eq!(store.folders("list").await?, ["a", "b"]);
     assert!(store.list("absent", None, 9).await?.is_empty());
     assert!(store.folders("absent").await?.is_empty());

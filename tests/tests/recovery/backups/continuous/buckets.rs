@@ -335,6 +335,32 @@ async fn manual_recovers_the_segments_behind_delete_markers() -> anyhow::Result<
     scene.check_restored().await
 }
 
+/// The other files sort after the backups, and fill more than one page.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn files_of_another_program_cost_no_listing() -> anyhow::Result<()> {
+    let Some((scene, proxy, server)) = plan("foreign-files", 1).await? else {
+        return Ok(());
+    };
+    let scene = scene.start().await?;
+    scene.cluster.stop_all()?;
+    let listings = || {
+        proxy.take_traffic();
+        let printed = offline(&scene.cluster, "list-backups", &[])?;
+        ensure!(printed.contains(".backup"), "{printed}");
+        Ok(proxy.take_traffic().listings)
+    };
+    let before = listings()?;
+
+    let store = server.store("backups")?;
+    for number in 0..1_100 {
+        store.put(&format!("video-{number}"), "".into()).await?;
+    }
+    assert_eq!(listings()?, before);
+    scene.cluster.passed();
+    Ok(())
+}
+
 /// The segments that an idle region has written half a day after its full backup.
 const MIDDAY_SEGMENTS: u64 = 144;
 
