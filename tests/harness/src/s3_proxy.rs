@@ -28,6 +28,8 @@ pub enum Refusal {
     ReadsOf(String),
     /// InternalError for such reads, as from a server that has lost the objects' data.
     LostData(String),
+    /// AccessDenied, for writes of the objects whose name contains this text.
+    WritesOf(String),
 }
 
 /// The ways in which the bucket differs from a plain one.
@@ -43,6 +45,8 @@ pub struct Rules {
     pub checks_parts: bool,
     /// The objects that were written before this time are in cold storage.
     pub cold_before: Option<Instant>,
+    /// Limits that to the names with this end, as a lifecycle rule for large objects does.
+    pub cold_suffix: &'static str,
     /// How long listings omit a new object.
     pub listing_lag: Duration,
 }
@@ -79,7 +83,7 @@ impl Shared {
             return is_denied.then_some((403, "AccessDenied"));
         }
 
-        let is_cold = written_at? < rules.cold_before?;
+        let is_cold = written_at? < rules.cold_before? && request.uri.path().ends_with(rules.cold_suffix);
         (request.method == Method::GET && is_cold).then_some((403, "InvalidObjectState"))
     }
 
@@ -198,6 +202,9 @@ async fn forward(shared: Arc<Shared>, request: Request<Incoming>) -> anyhow::Res
         Refusal::SlowDownUntil(end) if Instant::now() < *end => Some((503, "SlowDown")),
         Refusal::ReadsOf(name) if is_read && head.uri.path().contains(name) => Some((403, "AccessDenied")),
         Refusal::LostData(name) if is_read && head.uri.path().contains(name) => Some((500, "InternalError")),
+        Refusal::WritesOf(name) if head.method == Method::PUT && head.uri.path().contains(name) => {
+            Some((403, "AccessDenied"))
+        }
         _ => shared.broken_rule(&head),
     };
     if let Some((status, code)) = error {

@@ -21,6 +21,9 @@ pub(super) const TAKE_BACK_WITHIN: Duration = Duration::from_secs(200);
 /// The least time between two automatic comparisons with other histories, each of which replays them.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How long before the time in a backup's header its name may have been chosen.
+const NAME_LEAD_MAX: Duration = Duration::from_secs(30);
+
 /// An adoption that an operator has requested, and that has not changed anything yet.
 pub struct Adoption {
     /// The command that records it.
@@ -40,6 +43,15 @@ fn unsettled(histories: &[History]) -> Vec<History> {
         .filter(|history| history.relation == Relation::Other)
         .cloned()
         .collect()
+}
+
+/// Whether an unreadable backup has the time at which the region was last covered. No segment has the covered entry if
+/// that backup began the chain, and nothing has changed since.
+fn lists_covering_backup(region: &Region, catalog: &Catalog) -> bool {
+    region.covered_at.is_some_and(|covered_at| {
+        let mut times = catalog.unreadable.iter().map(|(file, _)| file.time);
+        times.any(|time| timestamp(covered_at.0).duration_since(time).unsigned_abs() <= NAME_LEAD_MAX)
+    })
 }
 
 impl Backups {
@@ -91,7 +103,7 @@ impl Backups {
         } else if self.holds_covered_chain(region, catalog).await? {
             settled.retain(|history| history.relation != Relation::Other);
         } else {
-            self.check_cold_store(region, &unsettled).await?;
+            self.check_cold_store(region, catalog, &unsettled).await?;
         }
         if !self.creator.is_writer() {
             return Ok(());
@@ -197,7 +209,12 @@ impl Backups {
 
     /// Recognizes the region's store by the names of its files, if the marker and the chain are in cold storage.
     /// Nothing then shows who wrote last, so every other history must be settled.
-    async fn check_cold_store(&self, region: &Region, unsettled: &[History]) -> Result<(), StoreError> {
+    async fn check_cold_store(
+        &self,
+        region: &Region,
+        catalog: &Catalog,
+        unsettled: &[History],
+    ) -> Result<(), StoreError> {
         if !self.store.is_marker_cold().await? {
             return Err(self.unknown_store(region));
         }
@@ -207,7 +224,7 @@ impl Backups {
 
         let before = region.covered_index.saturating_sub(1);
         let chain = self.store.chain_after(region.incarnation, before).await?;
-        if chain.files.is_empty() {
+        if chain.files.is_empty() && !lists_covering_backup(region, catalog) {
             return Err(self.unknown_store(region));
         }
         Ok(())

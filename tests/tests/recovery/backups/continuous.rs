@@ -1,6 +1,7 @@
 //! Continuous backup: the archived log, restores that replay it, and key material that waits for it.
 
 mod buckets;
+mod cold_storage;
 mod damage;
 mod deleted_key;
 mod disaster;

@@ -23,7 +23,7 @@ const LOG_FOLDER: &str = "test-us-east-1-log";
 const AUDIT: &str = "[audit]\narchive = 's3://concord/audit'\narchive_every_s = 1\n";
 
 /// Plans a region whose bucket is behind a proxy.
-async fn plan(test: &str, nodes: u64) -> anyhow::Result<Option<(Scene, S3Proxy, S3Server)>> {
+pub(super) async fn plan(test: &str, nodes: u64) -> anyhow::Result<Option<(Scene, S3Proxy, S3Server)>> {
     let Some(server) = S3Server::start(test).await? else {
         return Ok(None);
     };
