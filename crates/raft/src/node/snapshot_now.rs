@@ -80,11 +80,24 @@ impl Node {
     /// [`MembershipError::Refused`] if no entry has been applied yet, and [`MembershipError::Unreachable`] if
     /// the snapshot is not finished by `deadline`.
     pub async fn trigger_snapshot(&self, deadline: Instant) -> Result<(), MembershipError> {
+        self.snapshot_and_purge(u64::MAX, deadline).await
+    }
+
+    /// Like [`Self::trigger_snapshot`], but keeps the entries after `purged_max` in the log.
+    ///
+    /// # Errors
+    /// As [`Self::trigger_snapshot`].
+    pub async fn snapshot_and_purge(
+        &self,
+        purged_max: u64,
+        deadline: Instant,
+    ) -> Result<(), MembershipError> {
         let applied = self.view().applied_index();
         let applied = applied.ok_or_else(|| {
             MembershipError::Refused("cannot take a snapshot: no log entry has been applied yet".to_owned())
         })?;
-        self.shorten_log(applied, deadline).await
+        self.await_snapshot(applied, deadline).await?;
+        self.shorten_log(applied.min(purged_max), deadline).await
     }
 
     /// Starts a snapshot regardless of the schedule. If one is being built, the request applies to the next due one.
@@ -94,8 +107,8 @@ impl Node {
         triggered.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))
     }
 
-    /// Purges the log up to the applied entry `upto`, after building a snapshot unless one covers that entry.
-    async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
+    /// Builds a snapshot, unless one covers the applied entry `upto`.
+    async fn await_snapshot(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
         let raft = &self.inner.core.raft;
 
         let mut triggered_at: Option<Instant> = None;
@@ -117,8 +130,14 @@ impl Node {
             }
             tokio::time::sleep(POLL).await;
         }
+        Ok(())
+    }
 
-        let purging = raft.trigger().purge_log(upto).await;
+    /// Purges the log up to the applied entry `upto`, after building a snapshot unless one covers that entry.
+    async fn shorten_log(&self, upto: u64, deadline: Instant) -> Result<(), MembershipError> {
+        self.await_snapshot(upto, deadline).await?;
+
+        let purging = self.inner.core.raft.trigger().purge_log(upto).await;
         purging.map_err(|error| MembershipError::Fatal(describe::fatal(&error)))?;
         let deadline = deadline.min(Instant::now() + PURGE_TIMEOUT);
         while self.status().purged_index < Some(upto) && Instant::now() < deadline {

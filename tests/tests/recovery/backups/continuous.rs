@@ -11,6 +11,7 @@ mod lost_keys;
 mod outage;
 mod outdated;
 mod replay;
+mod snapshots;
 
 use super::LOST;
 use kms_harness::calls::{any_kms, create_key, encrypt, reported};
