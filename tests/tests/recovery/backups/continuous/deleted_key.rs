@@ -1,11 +1,14 @@
-//! A restored region recovers a key that was deleted before the restore.
+//! Recovers a deleted key after a restore, and from the bucket of several nodes.
 
 use super::{LOST, Scene, lose_all_disks, offline};
 use kms_harness::calls::any_kms;
-use kms_harness::continuous_backup::wait_until_covered;
+use kms_harness::cluster::Endpoint;
+use kms_harness::continuous_backup::{in_bucket, wait_until_covered};
 use kms_harness::deleted_keys::{CLOCK_OFFSET_MS, delete_for_good, new_key_arn};
 use kms_harness::faults::move_clock;
 use kms_harness::ledger::decrypt;
+use kms_harness::replacement::lead;
+use kms_harness::s3::S3Server;
 use kms_harness::seals::assert_fails;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -40,5 +43,46 @@ async fn deleted_key_is_found_in_the_log_of_an_ancestor() -> anyhow::Result<()> 
         assert_eq!(decrypt(&mut any_kms(&cluster, LOST)?, ciphertext).await?, b"kept");
     }
     cluster.passed();
+    Ok(())
+}
+
+/// The request goes to a follower, and the leader is not the one that archived the key.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn follower_recovers_a_key_from_the_bucket_for_every_node() -> anyhow::Result<()> {
+    let Some(server) = S3Server::start("recovering a key from a bucket").await? else {
+        return Ok(());
+    };
+    let mut scene = Scene::plan("recover_key_bucket", 3).await?;
+    scene.sections = in_bucket(&server, "backups") + "every_h = 1000\n";
+    let mut scene = scene.start().await?;
+    let nodes = scene.cluster.nodes();
+    lead(&scene.cluster, &nodes[0]).await?;
+
+    let key = new_key_arn(&scene.cluster, LOST).await?;
+    scene.use_key(&key).await?;
+    let cluster = &scene.cluster;
+    delete_for_good(cluster, LOST, &[&key]).await?;
+    lead(cluster, &nodes[1]).await?;
+    wait_until_covered(cluster, LOST).await?;
+
+    let follower = cluster.address(&nodes[2], Endpoint::Admin);
+    let printed = cluster.kmsctl(&[
+        "--endpoint",
+        &follower,
+        "backup",
+        "recover-key",
+        &key,
+        "--reason",
+        "test",
+    ])?;
+    assert!(printed.starts_with("Recovered"), "{printed}");
+    cluster.kmsctl(&["keys", "enable", &key])?;
+
+    let ciphertext = scene.ciphertexts.last().unwrap();
+    for node in &nodes {
+        assert_eq!(decrypt(&mut cluster.kms(node)?, ciphertext).await?, b"kept");
+    }
+    scene.cluster.passed();
     Ok(())
 }
