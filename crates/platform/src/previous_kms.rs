@@ -1,6 +1,7 @@
 //! The client of a previous KMS, which it only asks to decrypt. Nothing here authorizes a call.
 
 mod key_checks;
+mod refused_calls;
 
 pub use key_checks::KeyAccess;
 
@@ -10,7 +11,8 @@ use key_checks::KeyChecks;
 use kms_client::{Credentials, Error, KmsApi, read_aws_credentials};
 use kms_crypto::SecretBytes;
 use kms_domain::KmsError;
-use kms_domain::vocabulary::{AccountId, EncryptionContext, KeyArn, RegionName};
+use kms_domain::vocabulary::{AccountId, EncryptionContext, KeyArn, KeyId, RegionName};
+use refused_calls::RefusedCalls;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -51,6 +53,7 @@ struct Health {
     /// The number of calls that have set `outage`.
     failed_calls: u64,
     keys: KeyChecks,
+    calls: RefusedCalls,
 }
 
 /// A plaintext that no caller may receive until it is authorized for the key.
@@ -85,6 +88,7 @@ impl PreviousKms {
                         outage: Some("it has not responded yet".to_owned()),
                         failed_calls: 0,
                         keys: KeyChecks::default(),
+                        calls: RefusedCalls::default(),
                     }),
                 }))
             })
@@ -102,10 +106,11 @@ impl PreviousKms {
         ciphertext: &[u8],
     ) -> Result<Opened, OperationError> {
         let result = match self.permits.try_acquire() {
-            Ok(_permit) => self
-                .send(key, context, ciphertext)
-                .await
-                .map_err(|error| self.error_for_caller(&error)),
+            Ok(_permit) => {
+                let result = self.send(key, context, ciphertext).await;
+                self.record_call(key, context, &result);
+                result.map_err(|error| self.error_for_caller(&error))
+            }
             Err(_) => Err(OperationError::Throttled(
                 "too many calls are waiting for the previous KMS; try again".into(),
             )),
@@ -150,8 +155,29 @@ impl PreviousKms {
         if let Some(cause) = &health.outage {
             return Some(format!("the previous KMS of account {self} is unusable: {cause}"));
         }
-        let refusals = health.keys.describe_refusals()?;
-        Some(format!("the previous KMS of account {self} refuses {refusals}"))
+        if let Some(refusals) = health.keys.describe_refusals() {
+            return Some(format!("the previous KMS of account {self} refuses {refusals}"));
+        }
+        let calls = health.calls.describe()?;
+        Some(format!("the previous KMS of account {self} has refused {calls}"))
+    }
+
+    /// Records a call's success or refusal, unless that is about a key which needs no further report.
+    fn record_call(&self, key: Option<&KeyArn>, context: &EncryptionContext, result: &Result<Opened, Error>) {
+        let mut health = self.health();
+        match result {
+            Ok(opened) => health.calls.record_success(opened.key.key_id, context),
+            Err(Error::Rejected { exception, text, .. }) if KEY_REFUSALS.contains(&exception.as_str()) => {
+                let key_id = key.map(|key| key.key_id).or_else(|| key_id_in(text));
+                let is_reported_or_foreign = key_id.is_some_and(|key_id| {
+                    matches!(health.keys.access(key_id), None | Some(KeyAccess::Refused(_)))
+                });
+                if !is_reported_or_foreign {
+                    health.calls.record_refusal(key_id, context, text);
+                }
+            }
+            Err(_) => {}
+        }
     }
 
     /// Reads the credentials, which another program may renew.
@@ -221,6 +247,13 @@ impl PreviousKms {
     fn health(&self) -> MutexGuard<'_, Health> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the id in the key ARN that a refusal quotes, as those of AWS often do.
+fn key_id_in(text: &str) -> Option<KeyId> {
+    let (_, rest) = text.split_once(":key/")?;
+    let mut words = rest.split(|character: char| !character.is_ascii_alphanumeric() && character != '-');
+    words.next()?.parse().ok()
 }
 
 impl fmt::Display for PreviousKms {

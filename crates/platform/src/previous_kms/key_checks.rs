@@ -1,7 +1,6 @@
 //! Checks with dry runs that the previous KMS would decrypt with each adopted key.
 //!
-//! Only these checks make status report a key. A refused call merely makes them due, because its ciphertext may belong to
-//! anyone's key.
+//! A refused call makes the checks due. If they pass although calls are refused, `refused_calls.rs` reports that.
 
 use super::{KEY_REFUSALS, PreviousKms, TIMEOUT};
 use kms_client::Error;
@@ -65,6 +64,11 @@ impl KeyChecks {
         self.refused_calls += 1;
     }
 
+    /// Returns the result of a key's last check, if callers can read through for that key.
+    pub(super) fn access(&self, key_id: KeyId) -> Option<&KeyAccess> {
+        self.checks.get(&key_id).map(|check| &check.access)
+    }
+
     /// Names the first refused key with its reason, and counts the others.
     pub(super) fn describe_refusals(&self) -> Option<String> {
         let mut refused = self
@@ -108,9 +112,11 @@ impl KeyChecks {
 impl PreviousKms {
     /// Returns the result of a key's last check.
     pub fn key_access(&self, key_id: KeyId) -> KeyAccess {
-        let health = self.health();
-        let check = health.keys.checks.get(&key_id);
-        check.map_or(KeyAccess::Unchecked, |check| check.access.clone())
+        self.health()
+            .keys
+            .access(key_id)
+            .cloned()
+            .unwrap_or(KeyAccess::Unchecked)
     }
 
     /// Returns the keys that have had no clear result for too long.
@@ -125,6 +131,7 @@ impl PreviousKms {
     /// Checks those of `keys` that are due, and forgets all other keys. It stops during an outage.
     pub async fn check_keys(&self, keys: &BTreeSet<KeyId>) {
         self.health().keys.track(keys);
+        self.health().calls.keep_only(keys);
 
         for &key_id in keys {
             if self.health().outage.is_some() {
@@ -152,6 +159,9 @@ impl PreviousKms {
 
         let now = Instant::now();
         let mut health = self.health();
+        if matches!(access, KeyAccess::Refused(_)) {
+            health.calls.forget(key_id);
+        }
         if let Some(check) = health.keys.checks.get_mut(&key_id) {
             if now < check.due_at {
                 check.early_from = now + EARLY_INTERVAL;
