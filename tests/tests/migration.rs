@@ -3,4 +3,5 @@
 mod aws;
 mod guards;
 mod leaving;
+mod plans;
 mod vault;

@@ -2,6 +2,7 @@
 
 mod candidate;
 mod read_through;
+mod service_roles;
 
 use crate::call::{AdminCall, QUORUM_TIMEOUT};
 use candidate::{Candidate, Verdict};

@@ -1,9 +1,10 @@
 //! Checks one key of AdoptKeys, and builds its command.
 
-use super::invalid;
+use super::{invalid, service_roles};
 use crate::call::AdminCall;
 use crate::identities::parse_field;
 use kms_authz::PolicyChecker;
+use kms_authz::key_policy::principal_exists;
 use kms_crypto::{KeyMaterial, MaterialName, SecretBytes};
 use kms_domain::State;
 use kms_domain::model::command::{AdoptKey, CreateKey, NewMaterial};
@@ -11,7 +12,7 @@ use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::key::KeyName;
 use kms_domain::vocabulary::{AccountId, Incarnation, KeyArn, KeyOrigin, KeySpec, MaterialId, RegionName};
 use kms_platform::errors::OperationError;
-use kms_policy::{FINDINGS_MAX, Finding, Impact, Kind, Problem};
+use kms_policy::{FINDINGS_MAX, Finding, Impact, Kind, PrincipalName, Problem};
 use kms_proto::admin::v1;
 use kms_service::policies::{SubmittedPolicy, stored_or_default};
 use sha2::{Digest, Sha256};
@@ -224,13 +225,40 @@ impl Candidate<'_> {
     fn policy(&self, account: AccountId) -> Result<(String, Vec<Warning>), OperationError> {
         let text = Some(self.key.policy.as_str()).filter(|text| !(self.is_development && text.is_empty()));
         let policy = SubmittedPolicy::read(text)?;
-        let stored = stored_or_default(policy.as_ref(), self.state, account);
         if self.is_development {
-            return Ok((stored?, Vec::new()));
+            return Ok((
+                stored_or_default(policy.as_ref(), self.state, account)?,
+                Vec::new(),
+            ));
         }
-        let mut findings = self
-            .checker
-            .check(&self.key.policy, Kind::Key, Some(&self.key.arn));
+
+        let exists = |arn: &str| principal_exists(self.state, &PrincipalName::Arn(arn.to_owned()));
+        let Some(trimmed) = service_roles::trim(&self.key.policy, exists) else {
+            return self.check_policy(account, &self.key.policy, |position| position);
+        };
+        let original = |position: usize| trimmed.positions.get(position).copied().unwrap_or(position);
+        let (stored, mut warnings) = self.check_policy(account, &trimmed.text, original)?;
+
+        let removed = trimmed.removed.iter().take(REPORTED_FINDINGS_MAX);
+        warnings.extend(removed.map(|(position, arn)| Warning {
+            reason: format!(
+                "policy statement {}: the service-linked role {arn:.256} is left out, because only AWS can assume it",
+                position + 1
+            ),
+            is_harmless: false,
+        }));
+        Ok((stored, warnings))
+    }
+
+    /// Like [`Self::policy`], for `text`. `original` gives the position that each of its statements has in the request.
+    fn check_policy(
+        &self,
+        account: AccountId,
+        text: &str,
+        original: impl Fn(usize) -> usize,
+    ) -> Result<(String, Vec<Warning>), OperationError> {
+        let stored = stored_or_default(SubmittedPolicy::read(Some(text))?.as_ref(), self.state, account);
+        let mut findings = self.checker.check(text, Kind::Key, Some(&self.key.arn));
         findings.sort_by_key(|finding| finding.impact);
 
         // The checker stops at its limit, and what it has not reported might widen access.
@@ -242,7 +270,7 @@ impl Candidate<'_> {
         let describe = |finding: &Finding| {
             format!(
                 "policy statement {}: {}",
-                finding.statement.unwrap_or(0) + 1,
+                finding.statement.map_or(0, &original) + 1,
                 finding.message
             )
         };
