@@ -62,7 +62,8 @@ pub(super) async fn run(session: &Session, plan: &Plan, dry_run: bool) -> Result
             _ if plan.wanted().next().is_none() => "the plan has no key to adopt".to_owned(),
             (0, waiting) if waiting == 0 || dry_run => return Ok(()),
             (0, waiting) => format!(
-                "{} must first arrive from the primary's region. Apply that region's plan, and repeat this command",
+                "{} must first arrive from the primary's region. Apply that region's plan, and repeat this command. If that \
+                 plan skips the primary, first remove its \"Skip\"",
                 count(waiting, "replica")
             ),
             (rejected, _) => format!(
@@ -143,6 +144,7 @@ fn warnings(key: &PlannedKey, configured: &[String]) -> impl Iterator<Item = Str
         .iter()
         .map(|region| format!("the replica in {region} needs that region's plan"));
     grants
+        .chain(key.note.clone())
         .chain(replicas)
         .chain(
             (key.origin == "EXTERNAL")

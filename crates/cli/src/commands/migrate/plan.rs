@@ -31,6 +31,9 @@ pub(super) struct PlannedKey {
     /// Why the key is left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) skip: Option<String>,
+    /// A warning that `apply` prints when it adopts the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) note: Option<String>,
     pub(super) key_spec: String,
     pub(super) key_usage: String,
     pub(super) origin: String,

@@ -25,6 +25,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// The rotation period of a key for which the source reports none.
 const DEFAULT_PERIOD_DAYS: u32 = 365;
 const SYMMETRIC: &str = "SYMMETRIC_DEFAULT";
+const KEPT_FOR_REPLICAS: &str = "the source deletes this primary once its replicas are gone. It is adopted disabled, \
+                                 because they need it, and you can schedule its deletion again afterwards";
 
 pub(super) async fn read(region: &str, endpoint: Option<&str>, ca: Option<&Path>) -> Result<Plan, Failure> {
     aws_credentials_from_environment().map_err(usage)?;
@@ -120,7 +122,11 @@ impl Source {
             || key.aliases.iter().any(|alias| alias.starts_with("alias/aws/"));
         let skip = match key.origin.as_str() {
             _ if is_managed => Some("AWS manages it for one of its services"),
-            _ if state.ends_with("Deletion") => Some("it is pending deletion"),
+            _ if state == "PendingDeletion" && is_replica => Some(
+                "it is pending deletion. Remove this region from ReplicaRegions in its primary's plan. If that plan is \
+                 already applied, remove Skip to adopt the replica disabled",
+            ),
+            _ if state == "PendingDeletion" => Some("it is pending deletion"),
             "AWS_KMS" if key.key_spec != SYMMETRIC => {
                 Some("AWS does not release the material of asymmetric and HMAC keys")
             }
@@ -132,7 +138,11 @@ impl Source {
         };
         key.skip = skip.map(str::to_owned);
 
-        if key.skip.is_none() && key.origin == "AWS_KMS" && !is_replica {
+        // Its replicas still work, and can arrive only from a primary.
+        let awaits_deletion = state == "PendingReplicaDeletion";
+        key.note = awaits_deletion.then(|| KEPT_FOR_REPLICAS.to_owned());
+
+        if key.skip.is_none() && key.origin == "AWS_KMS" && !is_replica && !awaits_deletion {
             let rotation = self.call("GetKeyRotationStatus", &named).await?;
             let period = rotation["RotationPeriodInDays"]
                 .as_u64()
