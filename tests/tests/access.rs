@@ -10,6 +10,7 @@ mod lockout;
 mod new_users;
 mod policies;
 mod proxy_protocol;
+mod repeated_creation;
 mod services;
 mod simulation;
 mod web_identity;

@@ -54,8 +54,9 @@ impl AdminCall {
         };
         let changed = self.change(&request, decide).await?;
 
-        let id = new_key.id;
-        let secret = new_key.into_secret(&changed.reply)?;
+        let caller = changed.allowed.ruling().caller.as_creator();
+        let (id, secret) =
+            new_key.into_credentials(&self.keyring, changed.state(), &changed.reply, &caller)?;
         let user = changed.state().access_key(&id).and_then(|row| row.user);
         Ok(v1::CreateAccessKeyResponse {
             access_key: Some(describe_access_key(changed.state(), id)?),

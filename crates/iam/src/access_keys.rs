@@ -24,7 +24,7 @@ fn render(user: &IamResource, key: &AccessKey) -> ResponseValue {
         .with("Status", status)
 }
 
-/// Creates an access key. Only this response ever contains its secret.
+/// Creates an access key. Only the responses to this request ever contain its secret.
 pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let target = iam.user_or_caller()?;
     let new_key = NewAccessKey::new(&iam.service.keyring);
@@ -61,8 +61,9 @@ pub(crate) async fn create(iam: &Iam) -> Result<ResponseValue, OperationError> {
         .change_iam(&iam.call, iam.form.parameters(), find, decide)
         .await?;
 
-    let id = new_key.id;
-    let secret = new_key.into_secret(&changed.reply)?;
+    let caller = changed.allowed.allowed.ruling().caller.as_creator();
+    let (id, secret) =
+        new_key.into_credentials(&iam.service.keyring, changed.state(), &changed.reply, &caller)?;
     let key = changed.state().access_key(&id).cloned();
     let (user, key) = changed
         .allowed

@@ -1,10 +1,11 @@
-//! Creates an access key whose secret is returned exactly once.
+//! Creates an access key whose secret only the creating request receives.
 //!
-//! The stored reply contains only the access key id. A repeated request therefore gets an error that gives
-//! the id and advises deleting the access key if the secret was lost.
+//! A client or a forwarding region repeats a request whose response was lost. An error would then leave an active key whose
+//! secret nobody has. The stored reply contains only the access key id, so a repetition unwraps the secret from the key's row.
 
 use crate::Keyring;
 use kms_crypto::SecretBytes;
+use kms_domain::model::identity::{AccessKeyStatus, Creator};
 use kms_domain::model::key::WrappedMaterial;
 use kms_domain::vocabulary::{AccessKeyId, AccountId};
 use kms_domain::{KmsError, Reply, State};
@@ -49,61 +50,48 @@ impl NewAccessKey {
         }
     }
 
-    /// Returns the plaintext secret, or an error if an earlier attempt of the request created the access key.
-    pub fn into_secret(self, reply: &Reply) -> Result<String, OperationError> {
-        let Reply::AccessKeyCreated { id } = reply else {
+    /// Returns the id and the plaintext secret of the access key that this request or an earlier attempt has created.
+    pub fn into_credentials(
+        self,
+        keyring: &Keyring,
+        state: &State,
+        reply: &Reply,
+        caller: &Creator,
+    ) -> Result<(AccessKeyId, String), OperationError> {
+        let Reply::AccessKeyCreated { id } = *reply else {
             return Err(KmsError::Internal("unexpected reply to CreateAccessKey".to_owned()).into());
         };
         let secret_pair = self
             .secret_pair
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
-        let is_own_key = *id == self.id;
-        let secret_pair = if is_own_key { secret_pair } else { None };
-        let Some((secret, _)) = secret_pair else {
-            return Err(KmsError::AlreadyExists(format!(
-                "access key {id} was created by an earlier attempt of this request, and its secret is shown \
-                 only once; if you did not receive the secret, delete the access key and create another"
-            ))
-            .into());
+
+        let secret = match secret_pair {
+            Some((secret, _)) if id == self.id => secret,
+            _ => earlier_secret(keyring, state, id, caller)?,
         };
-        String::from_utf8(secret.expose().to_vec())
-            .map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".to_owned()).into())
+        let secret = String::from_utf8(secret.expose().to_vec())
+            .map_err(|_| KmsError::Internal("the generated secret is not valid UTF-8".to_owned()))?;
+        Ok((id, secret))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn new_key(number: u8) -> NewAccessKey {
-        let wrapped = WrappedMaterial {
-            wrapping_key: 1,
-            bytes: [0; 40].into(),
-        };
-        NewAccessKey {
-            id: AccessKeyId::from_random([number; 10]),
-            secret_pair: Mutex::new(Some((SecretBytes::copy_of(&[b'A'; 40]), wrapped))),
+/// Unwraps the secret for a repeated request. A stored reply belongs to a principal, but the secret goes only to the
+/// recorded creator, so that the access keys of a leaked credential can still be traced.
+fn earlier_secret(
+    keyring: &Keyring,
+    state: &State,
+    id: AccessKeyId,
+    caller: &Creator,
+) -> Result<SecretBytes, OperationError> {
+    match state.access_key(&id) {
+        Some(row) if row.status == AccessKeyStatus::Active && row.creator.as_ref() == Some(caller) => {
+            keyring.unwrap_access_key_secret(state, row)
         }
-    }
-
-    #[test]
-    fn creating_request_receives_the_secret() {
-        let key = new_key(1);
-        let reply = Reply::AccessKeyCreated { id: key.id };
-        assert_eq!(key.into_secret(&reply), Ok("A".repeat(40)));
-    }
-
-    #[test]
-    fn repeated_request_receives_access_key_id_but_no_secret() {
-        let earlier = AccessKeyId::from_random([9; 10]);
-        let refused = new_key(1).into_secret(&Reply::AccessKeyCreated { id: earlier });
-        let Err(OperationError::Kms(KmsError::AlreadyExists(text))) = refused else {
-            panic!("{refused:?}");
-        };
-        assert!(
-            text.contains(earlier.as_str()) && !text.contains("AAAAAAAAAA"),
-            "{text}"
-        );
+        _ => Err(KmsError::AlreadyExists(format!(
+            "access key {id} was created by an earlier request with this request id, but with other credentials, or it \
+             is no longer active; if you did not receive its secret, delete it and create another"
+        ))
+        .into()),
     }
 }
