@@ -50,6 +50,13 @@ async fn names(server: &S3Server, folder: &str) -> anyhow::Result<Vec<String>> {
     Ok(entries.into_iter().map(|entry| entry.name).collect())
 }
 
+/// Lists the markers, without the record that a restore leaves beside them.
+async fn markers(server: &S3Server) -> anyhow::Result<Vec<String>> {
+    let mut names = names(server, LOG_FOLDER).await?;
+    names.retain(|name| name.starts_with("owner"));
+    Ok(names)
+}
+
 /// Uses a new key, and waits until a search of the audit archive finds that call.
 async fn use_audited_key(scene: &mut Scene) -> anyhow::Result<()> {
     let since = format!("--since={}", jiff::Timestamp::now());
@@ -88,7 +95,7 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
         + AUDIT;
     let mut scene = scene.start().await?;
     use_audited_key(&mut scene).await?;
-    assert_eq!(names(&server, LOG_FOLDER).await?, ["owner"]);
+    assert_eq!(markers(&server).await?, ["owner"]);
 
     let move_to_cold_storage = || {
         proxy.change_rules(|rules| rules.cold_before = Some(Instant::now()));
@@ -96,7 +103,7 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
     };
     scene.restart_after(move_to_cold_storage).await?;
     use_audited_key(&mut scene).await?;
-    assert_eq!(names(&server, LOG_FOLDER).await?, ["owner", "owner-1"]);
+    assert_eq!(markers(&server).await?, ["owner", "owner-1"]);
 
     let verify = ["audit", "verify", "--archive"];
     let error = scene.cluster.kmsctl(&verify).unwrap_err().to_string();
@@ -115,7 +122,7 @@ async fn encrypted_write_once_bucket_outlasts_cold_storage_and_a_restore() -> an
     lose_all_disks(&mut scene.cluster, &scene.sections)?;
     offline(&scene.cluster, "restore", &["--from-newest", "--although-behind"])?;
     scene.check_restored().await?;
-    assert_eq!(names(&server, LOG_FOLDER).await?, ["owner", "owner-1", "owner-2"]);
+    assert_eq!(markers(&server).await?, ["owner", "owner-1", "owner-2"]);
     Ok(())
 }
 
@@ -209,7 +216,7 @@ async fn cold_marker_stops_neither_backups_nor_an_adoption_nor_a_restore() -> an
     assert!(!restored.contains("cannot check"), "{restored}");
 
     scene.check_restored().await?;
-    assert_eq!(names(&server, LOG_FOLDER).await?, ["owner"]);
+    assert_eq!(markers(&server).await?, ["owner"]);
     Ok(())
 }
 
