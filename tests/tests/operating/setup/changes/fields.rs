@@ -97,6 +97,7 @@ const CASES: &[(&str, &str)] = &[
         "does not protect account",
     ),
     ("stand_in.retired = ['eu-west-1']", "in stand_in.retired must"),
+    ("failover.automatic_after_s = 300", "kmsd.toml (failover)"),
     ("settings.log.format = 'json'", "kmsd.toml (log)"),
     (
         "region_settings.eu-west-1.log.format = 'json'",
