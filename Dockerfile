@@ -1,5 +1,5 @@
 # The image of kmsd and kmsctl. scripts/package assembles the same image without a container engine.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # The commit that the programs report. The build cannot read it from Git, because .dockerignore excludes .git.

@@ -211,8 +211,8 @@ fn check_pair<'a>(parameters: &ParameterSet, bytes: &'a [u8]) -> Result<(&'a [u8
 
 /// Returns whether every 12-bit coefficient is below the modulus. Three bytes hold two coefficients.
 fn is_reduced(encoded_vector: &[u8]) -> bool {
-    encoded_vector.chunks_exact(3).all(|pair| {
-        let [a, b, c] = [u16::from(pair[0]), u16::from(pair[1]), u16::from(pair[2])];
+    encoded_vector.as_chunks::<3>().0.iter().all(|pair| {
+        let [a, b, c] = pair.map(u16::from);
         (a | ((b & 0x0f) << 8)) < MODULUS && ((b >> 4) | (c << 4)) < MODULUS
     })
 }

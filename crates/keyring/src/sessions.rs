@@ -205,7 +205,7 @@ impl Keyring {
                 opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
             }
             TokenKey::Peer { issuer, .. } => {
-                let mut frames = others.chunks_exact(2);
+                let mut frames = others.as_chunks::<2>().0.iter();
                 let frame = frames.find(|other| other[0] == region.name.as_str().as_bytes());
                 self.decrypt_session_key(state, issuer, id, frame.ok_or_else(invalid)?[1])
             }

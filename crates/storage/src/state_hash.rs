@@ -36,8 +36,8 @@ impl StateHash {
     /// Returns the hash as 32 bytes, with each lane in big-endian order.
     pub fn to_bytes(self) -> [u8; 8 * LANES] {
         let mut bytes = [0; 8 * LANES];
-        for (out, lane) in bytes.chunks_exact_mut(8).zip(self.0) {
-            out.copy_from_slice(&lane.to_be_bytes());
+        for (out, lane) in bytes.as_chunks_mut().0.iter_mut().zip(self.0) {
+            *out = lane.to_be_bytes();
         }
         bytes
     }

@@ -74,7 +74,7 @@ impl Exchange {
 
         let mut retry_at = Instant::now();
         let mut has_failed = false;
-        for round in 1_u64.. {
+        for round in 1..u64::MAX {
             sleep(STATE_INTERVAL).await;
             self.stored
                 .retain(|_, list| list.is_some() || !round.is_multiple_of(RECHECK_ROUNDS));
@@ -171,7 +171,7 @@ impl Exchange {
 
 async fn follow_peers(raft: Node, replication: kms_replication::Handle, tls: ListenerTls) {
     let mut known = BTreeSet::new();
-    for round in 1_u64.. {
+    for round in 1..u64::MAX {
         sleep(PEER_INTERVAL).await;
         if round.is_multiple_of(RECHECK_ROUNDS) || known.len() > LISTS_MAX {
             known.clear();

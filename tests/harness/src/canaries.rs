@@ -95,11 +95,11 @@ impl Canaries {
 /// Encodes only complete three-byte groups, because a partial group depends on the bytes that follow it.
 fn base64(bytes: &[u8]) -> Vec<u8> {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let group = |g: &[u8]| {
+    let group = |g: &[u8; 3]| {
         let n = u32::from(g[0]) << 16 | u32::from(g[1]) << 8 | u32::from(g[2]);
         [18, 12, 6, 0].map(|shift| ALPHABET[(n >> shift & 63) as usize])
     };
-    bytes.chunks_exact(3).flat_map(group).collect()
+    bytes.as_chunks::<3>().0.iter().flat_map(group).collect()
 }
 
 /// Decodes the first block of a PEM file.

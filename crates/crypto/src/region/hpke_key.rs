@@ -25,8 +25,8 @@ pub(super) type SuiteAead = AesGcm256;
 pub(super) fn suite_id() -> [u8; 6] {
     let mut suite = [0; 6];
     let ids = [SuiteKem::KEM_ID, SuiteKdf::KDF_ID, SuiteAead::AEAD_ID];
-    for (bytes, id) in suite.chunks_exact_mut(2).zip(ids) {
-        bytes.copy_from_slice(&id.to_be_bytes());
+    for (bytes, id) in suite.as_chunks_mut().0.iter_mut().zip(ids) {
+        *bytes = id.to_be_bytes();
     }
     suite
 }

@@ -59,7 +59,13 @@ impl MacKeys {
     ) -> Result<Vec<u8>, CryptoError> {
         let mut bytes = SecretBytes::new(vec![0; 3 * KEY_BYTES].into_boxed_slice());
         let keys = [&self.markers, &self.import_tokens, &self.block_copies];
-        for (part, key) in bytes.expose_mut().chunks_exact_mut(KEY_BYTES).zip(keys) {
+        for (part, key) in bytes
+            .expose_mut()
+            .as_chunks_mut::<KEY_BYTES>()
+            .0
+            .iter_mut()
+            .zip(keys)
+        {
             part.copy_from_slice(key.expose());
         }
         let context = Self::context(region);

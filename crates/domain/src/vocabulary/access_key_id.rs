@@ -21,7 +21,12 @@ impl AccessKeyId {
         let mut id = [0; Self::CHARS];
         let (prefix, digits) = id.split_at_mut(PREFIX.len());
         prefix.copy_from_slice(PREFIX);
-        for (digits, five) in digits.chunks_exact_mut(8).zip(bytes.chunks_exact(5)) {
+        for (digits, five) in digits
+            .as_chunks_mut::<8>()
+            .0
+            .iter_mut()
+            .zip(bytes.as_chunks::<5>().0)
+        {
             let bits = five.iter().fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte));
             for (place, digit) in digits.iter_mut().enumerate() {
                 let shift = 35 - 5 * place;

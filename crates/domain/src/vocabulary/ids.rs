@@ -190,12 +190,16 @@ macro_rules! random_id {
 random_id!(
     /// The id of one key material, as AWS KMS shows it: 64 hexadecimal digits. It is random, except that
     /// the id of a symmetric single-Region key's imported material is a keyed hash of its bytes.
-    MaterialId, 32, "a key material id must be 64 hexadecimal digits"
+    MaterialId,
+    32,
+    "a key material id must be 64 hexadecimal digits"
 );
 random_id!(
     /// The random id of one lifetime of a region or a replica. A restored region and a re-created replica
     /// each get a new one.
-    Incarnation, 16, "an incarnation must be 32 hexadecimal digits"
+    Incarnation,
+    16,
+    "an incarnation must be 32 hexadecimal digits"
 );
 
 impl Incarnation {
@@ -211,15 +215,21 @@ impl Incarnation {
 }
 random_id!(
     /// The id of one import token and of the wrapping key pair that it belongs to.
-    ImportTokenId, 32, "an import token id must be 64 hexadecimal digits"
+    ImportTokenId,
+    32,
+    "an import token id must be 64 hexadecimal digits"
 );
 random_id!(
     /// The id of a grant.
-    GrantId, 32, "a grant id must be 64 hexadecimal digits"
+    GrantId,
+    32,
+    "a grant id must be 64 hexadecimal digits"
 );
 random_id!(
     /// The id of a node's data folder, generated when the folder is initialized.
-    StoreId, 16, "a store id must be 32 hexadecimal digits"
+    StoreId,
+    16,
+    "a store id must be 32 hexadecimal digits"
 );
 
 /// Decodes exactly `N` bytes. Upper case is rejected, so that an id has one spelling in caches, policies

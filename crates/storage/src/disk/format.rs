@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use prost::Message;
-use redb::{Database, ReadableDatabase};
+use redb::{Database, ReadableDatabase, ReadableTable};
 use zeroize::Zeroizing;
 
 use super::{DATA_FORMAT_VERSION, FolderOwner, LOG_FILE, NEW_LOG_FILE, StoreId};

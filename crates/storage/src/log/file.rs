@@ -43,7 +43,7 @@ impl LogFile {
             .truncate(false)
             .open(path)?;
         Ok(Self {
-            plain: FileBackend::new(file.try_clone()?)?,
+            plain: FileBackend::new(file.try_clone()?),
             file,
             reserve,
             chunks: RwLock::new(()),
@@ -83,35 +83,35 @@ impl LogFile {
 }
 
 impl StorageBackend for LogFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.plain.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.plain.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.plain.set_len(len)
     }
 
     /// Never retries, even on a full disk, because the file's contents are unknown after a failed sync.
-    fn sync_data(&self) -> io::Result<()> {
-        self.reserve.calls().sync(&self.file)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.reserve.calls().sync(&self.file)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let written = {
             let _shared = self.chunks.read().unwrap_or_else(PoisonError::into_inner);
             self.reserve.calls().write(&self.file, data, offset)
         };
         match written {
-            Err(error) if is_full(&error) => self.write_with_reserve(offset, data, error),
-            written => written,
+            Err(error) if is_full(&error) => Ok(self.write_with_reserve(offset, data, error)?),
+            written => Ok(written?),
         }
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.plain.close()
     }
 

@@ -5,7 +5,7 @@ use std::sync::Mutex as StdMutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use redb::{DatabaseError, ReadableTable};
+use redb::{BackendError, DatabaseError, ReadableTable};
 use tempfile::TempDir;
 
 use super::table::ENTRIES;
@@ -70,27 +70,27 @@ struct TestBackend {
 }
 
 impl redb::StorageBackend for TestBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.memory.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.memory.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.memory.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.disk.syncs.fetch_add(1, Ordering::SeqCst);
         if self.disk.failing.load(Ordering::SeqCst) {
-            return Err(io::Error::other("fsync failed"));
+            return Err(io::Error::other("fsync failed").into());
         }
         self.memory.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.memory.write(offset, data)
     }
 }

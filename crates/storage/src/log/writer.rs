@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use redb::{CompactionError, ReadableTable, Table, WriteTransaction};
+use redb::{CompactionError, CompactionMode, ReadableTable, Table, WriteTransaction};
 
 use super::LogMark;
 use super::queue::{Done, FlushCallback, Operation, Queued, Shared};
@@ -85,7 +85,7 @@ fn shrink_on_full_disk(shared: &Shared) -> Result<bool, StorageError> {
         .database
         .write()
         .unwrap_or_else(PoisonError::into_inner)
-        .compact();
+        .compact(CompactionMode::Balanced);
     if let Err(CompactionError::TransactionInProgress) = compacted {
         return Ok(false);
     }

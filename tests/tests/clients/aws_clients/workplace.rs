@@ -81,10 +81,7 @@ impl<'a> Workplace<'a> {
             }
             Runtime::Node => {
                 node_modules()?;
-                let mut command = self.command("node");
-                // The SDK works on Node 20, but warns that future versions will not.
-                command.env("AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED", "true");
-                command
+                self.command("node")
             }
         };
         command.arg(file);

@@ -30,9 +30,7 @@ fn node_command(program: &str, folder: &Path) -> anyhow::Result<Command> {
         )?;
     }
     let mut command = programs::command("node");
-    command
-        .arg(copy)
-        .env("AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED", "true");
+    command.arg(copy);
     Ok(command)
 }
 

@@ -302,8 +302,8 @@ fn erased_kmip_object_returns_withheld_in_all_its_regions() {
     assert!(!serves(&world, 0, key), "no other region has it yet");
     repeat_messages(&mut world);
     pass_a_month(&mut world);
-    for here in 0..3 {
-        let (_, object) = world.regions[here].state.kmip_object(&key).unwrap();
+    for region in &world.regions[..3] {
+        let (_, object) = region.state.kmip_object(&key).unwrap();
         assert!(object.is_disabled && object.state == KmipState::Deactivated);
     }
 

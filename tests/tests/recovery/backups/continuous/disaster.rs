@@ -46,7 +46,7 @@ struct Caller {
 
 impl Caller {
     async fn run(mut self) {
-        for turn in 0.. {
+        for turn in 0..u64::MAX {
             if Box::pin(self.work(turn % 8 == 0)).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }

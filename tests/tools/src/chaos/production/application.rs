@@ -179,7 +179,7 @@ impl Application {
         for site in SITES {
             let (application, history, caller) = (Arc::clone(self), Arc::clone(history), self.caller(site)?);
             tasks.spawn(async move {
-                for round in 0.. {
+                for round in 0..usize::MAX {
                     if let Err(error) = application.work(&caller, round).await
                         && error.is::<Rejected>()
                     {

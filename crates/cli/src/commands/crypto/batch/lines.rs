@@ -71,7 +71,11 @@ impl<R: Read> Lines<R> {
         let line_feed = self.encoding.line_feed;
         let units = match line_feed {
             [byte] => unread.iter().position(|found| found == byte),
-            _ => unread.chunks_exact(2).position(|unit| unit == line_feed),
+            _ => unread
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .position(|unit| unit == line_feed),
         };
         let length = match units {
             Some(units) => (units + 1) * line_feed.len(),
