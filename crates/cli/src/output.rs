@@ -1,6 +1,8 @@
 //! Prints results as tables or JSON. Tables are built from the JSON value, so that they never show data that
 //! the JSON lacks.
 
+pub(crate) mod report;
+
 use std::ffi::OsString;
 use std::io::{self, Write};
 

@@ -1,0 +1,171 @@
+//! Prints an answer for an auditor as a table, as JSON or as CSV, and names what it lacks.
+//!
+//! Rows are printed as they arrive, so a report of any size needs the memory of one page.
+
+use serde_json::{Map, Value};
+
+use super::{Column, Format, cell, list, print_bytes, print_stderr, print_text};
+use crate::failure::Failure;
+
+/// The option that every report has.
+#[derive(clap::Args, Clone, Copy, Debug, Default)]
+pub(crate) struct ReportArgs {
+    /// Print CSV that is safe to open in a spreadsheet
+    #[arg(long)]
+    pub(crate) csv: bool,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Form {
+    Table,
+    Json,
+    Csv,
+}
+
+/// A report that is being printed.
+pub(crate) struct Report<'c> {
+    form: Form,
+    /// The JSON member that lists the rows.
+    member: &'static str,
+    columns: &'c [Column],
+    has_rows: bool,
+}
+
+impl<'c> Report<'c> {
+    /// Prints nothing yet, so a command that fails before its first row leaves no partial output.
+    pub(crate) fn new(
+        format: Format,
+        arguments: ReportArgs,
+        member: &'static str,
+        columns: &'c [Column],
+    ) -> Result<Self, Failure> {
+        let form = match (format, arguments.csv) {
+            (Format::Table, false) => Form::Table,
+            (Format::Table, true) => Form::Csv,
+            (Format::Json, false) => Form::Json,
+            (Format::Json, true) => return Err(Failure::Usage("choose --csv or --output json".to_owned())),
+        };
+        Ok(Self {
+            form,
+            member,
+            columns,
+            has_rows: false,
+        })
+    }
+
+    /// Prints one page of rows. JSON has all their members, and the other forms only the columns.
+    pub(crate) fn rows(&mut self, rows: &[Value]) -> Result<(), Failure> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let is_first = !std::mem::replace(&mut self.has_rows, true);
+
+        match self.form {
+            // Each page has its own widths, and therefore its own headings.
+            Form::Table => print_text(&list(rows, self.columns)),
+            Form::Json => {
+                let lines: Vec<String> = rows.iter().map(Value::to_string).collect();
+                let start = if is_first {
+                    self.json_start()
+                } else {
+                    ",".to_owned()
+                };
+                print_text(&format!("{start}\n{}", lines.join(",\n")))
+            }
+            Form::Csv => {
+                let mut text = if is_first { self.csv_start() } else { String::new() };
+                for row in rows {
+                    text += &csv_line(
+                        self.columns
+                            .iter()
+                            .map(|(_, pointer)| csv_value(row.pointer(pointer))),
+                    );
+                }
+                print_bytes(text.as_bytes())
+            }
+        }
+    }
+
+    /// Ends the report. `gaps` are sentences that name what it does not cover, such as a site that is down. JSON has
+    /// them as `Gaps`, beside the members of `more`. The other forms print them to standard error.
+    pub(crate) fn finish(self, gaps: &[String], mut more: Map<String, Value>) -> Result<(), Failure> {
+        match self.form {
+            Form::Json => {
+                more.insert("Gaps".to_owned(), gaps.into());
+                let members = Value::Object(more).to_string();
+                let start = if self.has_rows {
+                    String::new()
+                } else {
+                    self.json_start()
+                };
+                return print_text(&format!("{start}],{}", members.trim_start_matches('{')));
+            }
+            Form::Table if !self.has_rows => print_text(&list(&[], self.columns))?,
+            Form::Csv if !self.has_rows => print_bytes(self.csv_start().as_bytes())?,
+            Form::Table | Form::Csv => {}
+        }
+
+        for gap in gaps {
+            print_stderr(&format!("incomplete: {gap}"));
+        }
+        Ok(())
+    }
+
+    fn json_start(&self) -> String {
+        format!("{{{}:[", Value::from(self.member))
+    }
+
+    /// The byte order mark makes Excel read the file as UTF-8.
+    fn csv_start(&self) -> String {
+        let headings = self.columns.iter().map(|(heading, _)| (*heading).to_owned());
+        format!("\u{feff}{}", csv_line(headings))
+    }
+}
+
+/// The text of a table's cell, which has no control characters, but empty where that has a dash.
+fn csv_value(value: Option<&Value>) -> String {
+    let text = cell(value);
+    if text == "-" && value.and_then(Value::as_str) != Some("-") {
+        return String::new();
+    }
+    text
+}
+
+/// Formats a row as in RFC 4180. An apostrophe precedes any text that a spreadsheet could take for a formula, also
+/// after a semicolon, at which some locales split cells.
+fn csv_line(cells: impl Iterator<Item = String>) -> String {
+    let defuse = |part: &str| {
+        let start = part.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '"');
+        let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        format!(
+            "{}{}",
+            if is_formula { "'" } else { "" },
+            part.replace('"', "\"\"")
+        )
+    };
+    let quoted: Vec<String> = cells
+        .map(|text| format!("\"{}\"", Vec::from_iter(text.split(';').map(defuse)).join(";")))
+        .collect();
+    quoted.join(",") + "\r\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{csv_line, csv_value};
+    use serde_json::json;
+
+    #[test]
+    fn csv_quotes_text_and_defuses_formulas() {
+        let values = [
+            json!("a \"b\", c"),
+            json!(" =1+1"),
+            json!("x;@SUM(A1)"),
+            json!(null),
+            json!(["a", "b"]),
+        ];
+        assert_eq!(
+            csv_line(values.iter().map(|value| csv_value(Some(value)))),
+            "\"a \"\"b\"\", c\",\"' =1+1\",\"x;'@SUM(A1)\",\"\",\"a, b\"\r\n"
+        );
+    }
+}
