@@ -40,12 +40,16 @@ pub(crate) fn built_file(name: &str) -> anyhow::Result<PathBuf> {
 
 /// Returns the output folder of the running executable's profile, such as `target/debug`.
 fn own_folder() -> anyhow::Result<PathBuf> {
-    let mut folder = std::env::current_exe()?;
-    folder.pop();
-    if folder.ends_with("deps") {
-        folder.pop();
-    }
-    Ok(folder)
+    let program = std::env::current_exe()?;
+
+    // A test is in `build/PACKAGE/HASH/out` below that folder, and any other program directly in it.
+    let is_test = program
+        .ancestors()
+        .nth(4)
+        .is_some_and(|folder| folder.ends_with("build"))
+        && program.parent().is_some_and(|folder| folder.ends_with("out"));
+    let folder = program.ancestors().nth(if is_test { 5 } else { 1 });
+    Ok(folder.context("this program is in no folder")?.to_owned())
 }
 
 /// Cargo releases its lock before it runs a test, so the test can run Cargo in the same target folder.
