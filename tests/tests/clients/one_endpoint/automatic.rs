@@ -51,6 +51,11 @@ async fn lose_site(nodes: u16, delay_s: u64, outage: Duration) -> anyhow::Result
     scene.await_all_at_home().await?;
     scene.await_new_tenants().await?;
 
+    // CI does not wait out the stand-in's last warning.
+    if !outage.is_zero() {
+        scene.site.reports("OK: no problems found").await?;
+    }
+
     let ports = [scene.site.base(1) + HTTP, STAND_IN_BASE + HTTP];
     let report = scene
         .tenants(&format!("finish {} {}", ports[0], ports[1]))
@@ -296,7 +301,8 @@ async fn rolling_upgrade_and_an_old_witness_cause_no_failover() -> anyhow::Resul
 
         // The partner gets the setting first, and then watches the other site's upgrade.
         site.kmsd = current;
-        site.add_automatic_failover(LONGER_DELAY_S).await?;
+        site.add_setting(&format!("failover.automatic_after_s = {LONGER_DELAY_S}"))
+            .await?;
         site.restart_peer(EU).await?;
         raise_level(&site, EU).await?;
         let mut scene = Scene::of(site).await?;

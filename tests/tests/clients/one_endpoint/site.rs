@@ -66,8 +66,8 @@ impl Layout {
 pub(super) struct Site {
     forwards: bool,
     protects: bool,
-    /// The setting `failover.automatic_after_s`.
-    delay_s: Option<u64>,
+    /// Further lines of the topology.
+    settings: String,
     /// The program with which nodes start.
     pub(super) kmsd: PathBuf,
     /// The node ids of us-east-1.
@@ -106,7 +106,7 @@ impl Site {
         let mut site = Self {
             forwards: layout.forwards,
             protects: false,
-            delay_s: None,
+            settings: String::new(),
             kmsd: binaries()?.kmsd,
             ids: 1..=layout.nodes,
             peers: vec![("eu-west-1", STAND_IN_BASE)],
@@ -138,9 +138,9 @@ impl Site {
         self.generate().await
     }
 
-    /// Makes failover automatic in the files. Running nodes need a restart.
-    pub(super) async fn add_automatic_failover(&mut self, delay_s: u64) -> anyhow::Result<()> {
-        self.delay_s = Some(delay_s);
+    /// Adds a line to the topology, and writes the files again. Running nodes need a restart.
+    pub(super) async fn add_setting(&mut self, line: &str) -> anyhow::Result<()> {
+        self.settings += &format!("{line}\n");
         self.generate().await
     }
 
@@ -165,9 +165,7 @@ impl Site {
         } else {
             topology += "stand_in.protected_accounts = []\n";
         }
-        if let Some(delay_s) = self.delay_s {
-            topology += &format!("failover.automatic_after_s = {delay_s}\n");
-        }
+        topology += &self.settings;
         if self.forwards {
             topology += "stand_in.forward_plaintexts = true\n";
         }

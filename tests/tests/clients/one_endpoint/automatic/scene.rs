@@ -48,7 +48,13 @@ impl Scene {
         })
         .await?;
         site.add_protection().await?;
-        site.add_automatic_failover(delay_s).await?;
+        let backups = site.folder().join("backups");
+        std::fs::create_dir(&backups)?;
+        site.add_setting(&format!(
+            "failover.automatic_after_s = {delay_s}\nbackup.folder = '{}'",
+            backups.display()
+        ))
+        .await?;
         site.apply().await?;
         Self::of(site).await
     }
@@ -125,12 +131,13 @@ impl Scene {
             let status = self.status().await?;
             ensure!(status["Plan"] == json!([]), "{status}");
 
-            // The stand-in reports its calls for a minute, and these nodes have no backups.
+            // The stand-in reports its calls for another minute.
             let mut problems = status["Problems"].as_array().context("no problems")?.iter();
-            let is_expected = |problem: &Value| {
-                problem["Code"] == "standing_in" || problem["Code"] == "backup_not_configured"
-            };
-            ensure!(problems.all(is_expected), "{}", status["Problems"]);
+            ensure!(
+                problems.all(|problem| problem["Code"] == "standing_in"),
+                "{}",
+                status["Problems"]
+            );
             self.site
                 .run("kmsctl accounts list | grep us-east-1")
                 .await
