@@ -98,7 +98,8 @@ impl Automation {
 
     /// Returns the steps to consider now, and the number of the newest resolution when they were planned.
     async fn candidates(&self) -> (Vec<Candidate>, u64) {
-        let Some((peers, is_suspended)) = self.own_view().filter(|_| self.parts.raft.is_leader()) else {
+        let own_view = self.parts.raft.is_leader().then(|| self.own_view());
+        let Some((peers, is_suspended)) = own_view.flatten() else {
             gauge!("kms_failover_paused").set(0);
             return (Vec::new(), 0);
         };

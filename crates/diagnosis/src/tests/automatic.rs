@@ -219,6 +219,10 @@ fn status_says_whether_and_when_a_site_fails_over() {
     let mut world = automatic();
     assert_eq!(answer(&world), "automatic after 5 minutes");
 
+    world.health(EU, |health| health.balancer_outdated = true);
+    assert!(answer(&world).contains("lack the current headers"));
+    world.health(EU, |health| health.balancer_outdated = false);
+
     settings(&mut world, AP, |settings| settings.suspended_s = Some(600));
     assert!(answer(&world).starts_with("not automatic, because an operator"));
     world.expect(&[(Kind::FailoverPaused, Warning, AP)]);
