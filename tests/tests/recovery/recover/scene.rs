@@ -218,10 +218,15 @@ impl Scene {
 
         // With approvals, one operator cannot create an access key.
         if self.status().await?["Regions"][0]["Approvals"] != true {
+            let site = if self.node(US, 1).running().is_some() {
+                US
+            } else {
+                EU
+            };
             self.retry(&format!(
-                "kmsctl -o json access-keys create 111122223333 holder-{n} --new-administrator --secret-out - |
+                "kmsctl -c {site} -o json access-keys create 111122223333 holder-{n} --new-administrator --secret-out - |
                     grep -o 'AKIA[A-Z0-9]*' | head -1 > revoked-{n}.id
-                kmsctl access-keys disable $(cat revoked-{n}.id)"
+                kmsctl -c {site} access-keys disable $(cat revoked-{n}.id)"
             ))
             .await?;
         }
