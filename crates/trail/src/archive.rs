@@ -13,11 +13,12 @@
 //! | Uploading, and how far it has come | [`Uploader`], `progress.rs` |
 //! | Reading from the store or through a node | [`Source`] |
 //! | The streams, and the keys that sign them | [`Catalog`] |
-//! | Searching and verifying | [`search()`], [`verify()`] |
+//! | Searching and verifying | [`search()`], [`search_page`], [`verify()`] |
 
 mod catalog;
 mod name;
 mod object;
+mod page;
 mod progress;
 mod search;
 mod source;
@@ -27,6 +28,7 @@ mod verify;
 pub use catalog::{Catalog, Origin, Restore, await_listed};
 pub use name::Stream;
 pub use object::Signer;
+pub use page::{Page, PageQuery, Place, search_page};
 pub use progress::ArchiveStatus;
 pub use search::{Found, search};
 pub use source::{Fetched, PATHS_MAX, Source, StoredArchive, Unread};

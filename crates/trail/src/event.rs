@@ -1,6 +1,6 @@
 //! The contents of a line: a call in AWS CloudTrail's format, or a note about the trail itself.
 
-use crate::Digest;
+use crate::{Digest, Term};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -25,7 +25,7 @@ pub const STS_SOURCE: &str = "sts.amazonaws.com";
 const VERSION: &str = "1.11";
 
 /// The initial capacity for an event's terms.
-const USUAL_TERMS: usize = 16;
+const USUAL_TERMS: usize = 20;
 
 /// An audit record without its position in the chain. Member names are CloudTrail's where it has one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -147,6 +147,10 @@ pub struct Identity<'a> {
     /// The access key that signed the request. Absent if the caller used a client certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<Cow<'a, str>>,
+    /// The access key that started the caller's session or its chain of roles. In a call to STS that an access key
+    /// has signed, it is that key. CloudTrail has no such member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin_access_key_id: Option<Cow<'a, str>>,
     /// The name of the user, or of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user_name: Option<Cow<'a, str>>,
@@ -229,85 +233,6 @@ pub struct Resource<'a> {
     pub arn: Cow<'a, str>,
 }
 
-/// A search term. The index maps each term to the lines that have it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Term<'a> {
-    /// Every searchable record: outcomes of calls, and notes.
-    Outcomes,
-    /// The caller's account, or the owner of one of the resources.
-    Account(&'a str),
-    /// The name of a user or session.
-    UserName(&'a str),
-    /// The id of the caller's access key.
-    AccessKey(&'a str),
-    /// An ARN, or the part after its last slash.
-    Resource(&'a str),
-    /// A resource type.
-    ResourceKind(&'a str),
-    /// An operation.
-    Name(&'a str),
-    /// A service.
-    Source(&'a str),
-    /// Whether the operation is read-only.
-    ReadOnly(bool),
-    /// An `eventID`. Most events are located by the time in their id. Only events that may be written much
-    /// later have an index entry.
-    Id(&'a str),
-    /// A record in the chain of changes.
-    Copy,
-    /// Whether the call ended with an error.
-    Failed(bool),
-    /// An `errorCode`.
-    Error(&'a str),
-    /// A `requestID`.
-    Request(&'a str),
-}
-
-impl<'a> Term<'a> {
-    /// Returns the term for a resource that a search names. It also accepts the end of an ARN, such as
-    /// `key/ID`, which is how listings show a resource.
-    pub fn resource(name: &'a str) -> Self {
-        match name.split_once('/') {
-            Some(("key" | "user" | "group" | "role" | "policy" | "oidc-provider", path)) => {
-                Self::Resource(path.rsplit('/').next().unwrap_or(path))
-            }
-            _ => Self::Resource(name),
-        }
-    }
-
-    /// Whether the term describes a call's response. Indexes that earlier releases wrote lack such terms.
-    pub const fn is_of_outcome(self) -> bool {
-        matches!(self, Self::Failed(_) | Self::Error(_) | Self::Request(_))
-    }
-
-    /// Returns the FNV-1a hash that the index stores. Hashes can collide, so searches compare each match with
-    /// the record itself.
-    pub(crate) fn hash(self) -> u64 {
-        let (kind, value) = match self {
-            Self::Outcomes => (0, ""),
-            Self::Account(value) => (1, value),
-            Self::UserName(value) => (2, value),
-            Self::AccessKey(value) => (3, value),
-            Self::Resource(value) => (4, value),
-            Self::ResourceKind(value) => (5, value),
-            Self::Name(value) => (6, value),
-            Self::Source(value) => (7, value),
-            Self::ReadOnly(true) => (8, "true"),
-            Self::ReadOnly(false) => (8, "false"),
-            Self::Id(value) => (9, value),
-            Self::Copy => (10, ""),
-            Self::Failed(true) => (11, "true"),
-            Self::Failed(false) => (11, "false"),
-            Self::Error(value) => (12, value),
-            Self::Request(value) => (13, value),
-        };
-        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-        std::iter::once(kind)
-            .chain(value.bytes())
-            .fold(0xcbf2_9ce4_8422_2325, step)
-    }
-}
-
 /// Frequent housekeeping notes, which are not indexed.
 const OWN_NOTES: [&str; 2] = ["SegmentBegun", "Checkpoint"];
 
@@ -379,7 +304,15 @@ impl Event<'_> {
         if let Some(identity) = &self.user_identity {
             add(identity.user_name.as_deref().map(Term::UserName));
             add(identity.access_key_id.as_deref().map(Term::AccessKey));
+            add(identity.origin_access_key_id.as_deref().map(Term::Origin));
+            for name in identity.indexed_names() {
+                add(Some(Term::Caller { name, seen_by: None }));
+            }
         }
+        add(self.served_region().map(|region| Term::ServedFor {
+            region,
+            with_forwarded: true,
+        }));
 
         for resource in &self.resources {
             add(Some(Term::Resource(&resource.arn)));
@@ -408,6 +341,22 @@ impl Event<'_> {
                 let is_owners = || self.owners_event_id().is_some_and(|owners| owners == id);
                 (self.event_id == id || is_owners()) && self.event_type != INTENT
             }
+            Term::Caller { name, seen_by } => self.user_identity.as_ref().is_some_and(|identity| {
+                if seen_by.is_none_or(|account| account == self.recipient_account_id) {
+                    identity.is_named(name)
+                } else {
+                    identity.is_named_for_owner(name)
+                }
+            }),
+            Term::Origin(id) => self.user_identity.as_ref().is_some_and(|identity| {
+                [&identity.access_key_id, &identity.origin_access_key_id]
+                    .iter()
+                    .any(|known| known.as_deref() == Some(id))
+            }),
+            Term::ServedFor {
+                region,
+                with_forwarded,
+            } => self.is_served_for(region) && (with_forwarded || self.forwarded_by() != Some(region)),
             term => self.terms().contains(&term),
         }
     }

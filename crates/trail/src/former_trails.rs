@@ -78,6 +78,11 @@ impl FormerTrails {
             .map_or(0, |store| store.active().first.saturating_sub(1))
     }
 
+    /// Returns the part of a former node's trail that a search covers.
+    pub fn span(&self, node: u64) -> Option<crate::Span> {
+        self.store(node)?.span()
+    }
+
     /// Returns the time of the newest line that a node wrote, in milliseconds since the Unix epoch.
     pub fn latest_ms(&self, node: u64) -> Option<u64> {
         let stores = [node, changes_of(node)]

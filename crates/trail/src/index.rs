@@ -69,6 +69,8 @@ pub(crate) struct Index {
     pub(crate) last: Digest,
     /// Whether request ids and errors are indexed, which earlier releases did not do.
     pub(crate) has_outcome_terms: bool,
+    /// The same for all names of a caller, and for the calls that were served for other regions.
+    pub(crate) has_caller_terms: bool,
     terms: HashMap<u64, TermLines>,
 }
 
@@ -77,6 +79,7 @@ impl Index {
         Self {
             first,
             has_outcome_terms: true,
+            has_caller_terms: true,
             ..Self::default()
         }
     }
@@ -159,6 +162,7 @@ impl Index {
             blocks: self.blocks.clone(),
             last: self.last,
             has_outcome_terms: self.has_outcome_terms,
+            has_caller_terms: self.has_caller_terms,
             terms: HashMap::new(),
         }
     }
@@ -230,6 +234,7 @@ impl Index {
             counts: terms.iter().map(|(_, lines)| lines.len() as u32).collect(),
             lines: deltas.collect(),
             has_outcome_terms: self.has_outcome_terms,
+            has_caller_terms: self.has_caller_terms,
             packed_bytes: self.packed_bytes,
         };
 
@@ -253,6 +258,7 @@ impl Index {
             blocks: stored.blocks.iter().map(Block::from).collect(),
             packed_bytes: stored.packed_bytes,
             has_outcome_terms: stored.has_outcome_terms,
+            has_caller_terms: stored.has_caller_terms,
             ..Self::default()
         };
 
@@ -302,6 +308,8 @@ struct Stored {
     packed_bytes: u32,
     #[prost(bool, tag = "9")]
     has_outcome_terms: bool,
+    #[prost(bool, tag = "10")]
+    has_caller_terms: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

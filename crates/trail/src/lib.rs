@@ -18,6 +18,7 @@
 //! | Subject | Location |
 //! |---|---|
 //! | The contents of a line | [`Event`], [`Term`] |
+//! | The names of a caller, and the calls for other regions | `callers.rs`, `stand_ins.rs` |
 //! | A line's position in the chain | [`Link`] |
 //! | Writing, with one sync for all waiting records | [`Trail`], `queue.rs`, `writer.rs`, `journal.rs` |
 //! | Segments, indexes and searches | `store.rs`, `index.rs`, `search.rs` |
@@ -31,6 +32,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod archive;
+mod callers;
 mod changes;
 mod checkpoint;
 mod damage;
@@ -47,7 +49,9 @@ mod maintenance;
 mod opening;
 mod queue;
 mod search;
+mod stand_ins;
 mod store;
+mod term;
 #[cfg(test)]
 mod tests;
 mod trail;
@@ -60,13 +64,14 @@ pub use checkpoint::{Checkpoint, Head, Hex, signed_fields};
 pub use disk::{Disk, PlainDisk};
 pub use event::{
     Additional, CALL, Event, INTENT, INTERRUPTED, Identity, NOTE, Note, Resource, STS_SOURCE,
-    SessionAttributes, SessionContext, SessionIssuer, Term, WebIdFederationData,
+    SessionAttributes, SessionContext, SessionIssuer, WebIdFederationData,
 };
 pub use former_nodes::ADMIN_SOURCE;
 pub use former_trails::FormerTrails;
 pub use line::{Digest, Link, digest_of, link_of};
 pub use opening::TrailError;
-pub use search::{Line, Query};
+pub use search::{Line, Query, Span};
+pub use term::Term;
 pub use trail::{Entry, Options, Record, Trail, TrailStatus, WriteError};
 pub use verify::{Finding, NodeReport, Report, Verifier, trail_name};
-pub use writers::{GENERATION_MAX, node_id_of, writer_id};
+pub use writers::{GENERATION_MAX, node_id_of, previous_writer, writer_id};

@@ -4,7 +4,8 @@ use crate::changes::Evicted;
 use crate::damage::FileId;
 use crate::index::Index;
 use crate::store::{
-    ClosedSegment, compressed_path, index_path, raw_path, read_index, save_index, write_atomically,
+    ClosedSegment, compressed_path, index_path, raw_path, read_index, rebuild_compressed_index, save_index,
+    write_atomically,
 };
 use crate::trail::Shared;
 use crate::{Entry, Head, Note, Options, changes_of};
@@ -29,6 +30,9 @@ const UNCOMPRESSED_SEGMENTS_MAX: usize = 4;
 /// How many compressed segments, and how many missing ones, are checked for damage in one round. They take turns.
 const CHECKED_SEGMENTS_MAX: usize = 256;
 
+/// How many indexes are checked for missing terms in one round.
+const CHECKED_INDEXES_MAX: usize = 16;
+
 pub(crate) struct SegmentMaintenance {
     shared: Arc<Shared>,
     options: Options,
@@ -43,6 +47,7 @@ impl SegmentMaintenance {
     pub(crate) fn run(self, closed: &Receiver<Index>) {
         (self.options.lower_priority)();
         let mut checks = Checks::default();
+        let mut unchecked_index = 0;
         loop {
             match closed.recv_timeout(MAINTENANCE_INTERVAL) {
                 Ok(index) => save_index(&self.options.folder, &index),
@@ -53,8 +58,29 @@ impl SegmentMaintenance {
             if let Err(error) = self.maintain(closed) {
                 tracing::warn!(%error, "cannot compress or delete old audit trail files");
             }
+            if let Err(error) = self.update_index(&mut unchecked_index) {
+                tracing::warn!(%error, "cannot update an audit trail index");
+            }
             (self.options.release_memory)();
         }
+    }
+
+    /// Rebuilds the next index from the segment `unchecked` on that lacks terms, because an earlier release wrote it.
+    /// Until then, a search for such a term reads the whole segment.
+    fn update_index(&self, unchecked: &mut u64) -> io::Result<()> {
+        let folder = &self.options.folder;
+        // Each round reads only a few indexes, so that it does not delay a shutdown.
+        for _ in 0..CHECKED_INDEXES_MAX {
+            let first = match self.shared.store.closed().range(*unchecked..).next() {
+                Some((first, segment)) if segment.is_compressed => *first,
+                _ => break,
+            };
+            *unchecked = first + 1;
+            if !read_index(folder, first, true)?.has_caller_terms {
+                return rebuild_compressed_index(folder, first).map(drop);
+            }
+        }
+        Ok(())
     }
 
     /// Records files that another process has deleted, replaced or truncated. Deleted ones are unlisted until

@@ -49,7 +49,55 @@ pub struct Line {
     pub text: String,
 }
 
+/// The times between which a trail has every line, in milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Span {
+    /// The time of its first line.
+    pub since_ms: u64,
+    /// The time of its last line, or the largest number while the trail is being written.
+    pub until_ms: u64,
+    /// Whether it begins with the trail's first line.
+    pub is_from_start: bool,
+}
+
+impl Span {
+    /// Whether the trail has all lines from `earliest_ms` to `latest_ms`.
+    pub const fn includes(self, earliest_ms: u64, latest_ms: u64) -> bool {
+        // A deleted line may have the same time as the first remaining one.
+        let is_late_enough =
+            earliest_ms > self.since_ms || (self.is_from_start && earliest_ms == self.since_ms);
+        is_late_enough && latest_ms < self.until_ms
+    }
+}
+
 impl Store {
+    /// Returns the newest part of the trail in which no segment is missing.
+    pub(crate) fn span(&self) -> Option<Span> {
+        let active = self.active();
+        let mut first = active.first;
+        let mut since_ms = active.blocks.first().map(|block| block.earliest_ms);
+        let mut until_ms = active.latest_ms();
+
+        for segment in self
+            .closed()
+            .range(..active.first)
+            .map(|(_, segment)| segment)
+            .rev()
+        {
+            if segment.next != first {
+                break;
+            }
+            first = segment.first;
+            since_ms = Some(segment.earliest_ms);
+            until_ms = until_ms.max(segment.latest_ms);
+        }
+        Some(Span {
+            since_ms: since_ms?,
+            until_ms,
+            is_from_start: first == 1,
+        })
+    }
+
     /// Returns the newest matching lines, up to the limit.
     pub(crate) fn search(&self, query: &Query<'_>) -> io::Result<Vec<Line>> {
         let by_id = query.terms.iter().find_map(|term| match term {
@@ -84,7 +132,9 @@ impl Store {
     fn search_between(&self, query: &Query<'_>, indexed: &[Term<'_>]) -> io::Result<Vec<Line>> {
         let candidates = |index: &Index| {
             let terms = indexed.iter().copied().chain([Term::Outcomes]);
-            let terms = terms.filter(|term| index.has_outcome_terms || !term.is_of_outcome());
+            let terms = terms
+                .filter(|term| index.has_outcome_terms || !term.is_of_outcome())
+                .filter(|term| index.has_caller_terms || !term.needs_caller_terms());
             index.lines_with(&terms.map(Term::hash).collect::<Vec<_>>())
         };
         let mut search = Search {

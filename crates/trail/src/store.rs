@@ -270,7 +270,7 @@ pub(crate) fn read_index(folder: &Path, first: u64, is_compressed: bool) -> io::
 }
 
 /// Rebuilds the index of a compressed segment, and saves it unless a frame is damaged.
-fn rebuild_compressed_index(folder: &Path, first: u64) -> io::Result<Index> {
+pub(crate) fn rebuild_compressed_index(folder: &Path, first: u64) -> io::Result<Index> {
     let packed = fs::read(compressed_path(folder, first))?;
 
     let mut lines = Vec::new();

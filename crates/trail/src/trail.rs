@@ -365,6 +365,17 @@ impl Trail {
         changes::search(self.store(), self.changes().map(Self::store), query)
     }
 
+    /// Returns the part of the trail that a search covers, or `None` if a file has been damaged.
+    pub fn span(&self) -> Option<crate::Span> {
+        if self.shared.status().files_damaged > 0 {
+            return None;
+        }
+        Some(crate::Span {
+            until_ms: u64::MAX,
+            ..self.store().span()?
+        })
+    }
+
     /// Returns a batch of complete lines, starting at `from` or at the oldest remaining line, and the
     /// sequence number of the next batch. Returns `None` at the end of the trail. Blocks on the disk.
     ///

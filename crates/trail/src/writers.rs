@@ -25,3 +25,8 @@ pub fn node_id_of(trail: u64) -> u64 {
 pub(crate) fn generation_of(trail: u64) -> u64 {
     node_of(trail) / GENERATION_STEP
 }
+
+/// Returns the id under which the same node wrote before it got its present data folder.
+pub const fn previous_writer(writer: u64) -> Option<u64> {
+    writer.checked_sub(GENERATION_STEP)
+}

@@ -94,3 +94,10 @@ pub(super) fn time_of(ms: u64) -> Timestamp {
 pub(super) fn hour_of(ms: u64) -> String {
     time_of(ms).strftime("%Y-%m-%dT%H").to_string()
 }
+
+/// Returns the first and the last millisecond of an hour's folder, or `None` if that is not its name.
+pub(super) fn times_of(hour: &str) -> Option<(u64, u64)> {
+    let start: Timestamp = format!("{hour}:00:00Z").parse().ok()?;
+    let start_ms = u64::try_from(start.as_millisecond()).ok()?;
+    Some((start_ms, start_ms + HOUR_MS - 1))
+}

@@ -50,7 +50,12 @@ pub async fn search<S: Source>(
             match object.and_then(|object| catalog.accept(stream, object)) {
                 Ok(object) => {
                     let lines = object.lines();
-                    waiting.extend(lines.filter_map(|line| matching(line, query, &terms, &mut automatic)));
+                    let matches = lines.filter_map(|line| matching(line, query, &terms));
+                    for (found, automatic_id) in matches {
+                        if automatic_id.is_none_or(|id| automatic.insert(id)) {
+                            waiting.insert(found);
+                        }
+                    }
                 }
                 Err(problem) => problems.push(format!("{}: {problem}", stream.path(&name))),
             }
@@ -93,12 +98,12 @@ async fn objects_in<'c, S: Source>(
     Ok(objects)
 }
 
-fn matching(
+/// Returns a line that has all `terms`, with its event id if it is an automatic event.
+pub(super) fn matching(
     line: &[u8],
     query: &Query<'_>,
     terms: &[Term<'_>],
-    automatic: &mut BTreeSet<String>,
-) -> Option<Found> {
+) -> Option<(Found, Option<String>)> {
     let link = link_of(line).filter(|link| (query.from_ms..=query.to_ms).contains(&link.ms))?;
     let text = std::str::from_utf8(line).ok()?;
     let event: Event<'_> = serde_json::from_str(text).ok()?;
@@ -106,17 +111,11 @@ fn matching(
         return None;
     }
 
-    if event.is_automatic() {
-        let is_new = automatic.insert(event.event_id.to_string());
-        if !is_new {
-            return None;
-        }
-    }
-
-    Some(Found {
+    let found = Found {
         ms: link.ms,
         node: link.node,
         sequence: link.sequence,
         text: text.to_owned(),
-    })
+    };
+    Some((found, event.is_automatic().then(|| event.event_id.to_string())))
 }

@@ -64,6 +64,13 @@ impl StoredArchive {
         Self { store, folder }
     }
 
+    /// Returns the archive of another region that uses the same location.
+    #[must_use]
+    pub fn beside(&self, region: &str) -> Self {
+        let cluster = self.folder.rsplit_once('/').map_or("", |(cluster, _)| cluster);
+        Self::new(self.store.clone(), format!("{cluster}/{region}"))
+    }
+
     /// Returns where the archive is.
     pub fn location(&self) -> Location {
         if self.folder.is_empty() {

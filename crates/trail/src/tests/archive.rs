@@ -216,6 +216,47 @@ async fn archive_has_each_line_once_despite_restarts_and_outages() {
         let found = region.search(&wanted).await;
         assert!(found.len() >= 13 && found.iter().map(|found| &found.text).eq(expected));
     }
+
+    // Pages have the same lines, whether they end at their limit or for lack of time.
+    let wanted = query(&[Term::UserName("user-1")]);
+    let mut expected = region.search(&wanted).await;
+    expected.retain(|found| found.node == 1);
+    for (limit, is_late) in [(7, false), (1_000, true)] {
+        assert_eq!(
+            read_pages(
+                &region,
+                &Query {
+                    limit,
+                    ..wanted.clone()
+                },
+                is_late
+            )
+            .await,
+            expected
+        );
+    }
+}
+
+/// Reads all pages of a search, as if node 2 still had its trail.
+async fn read_pages(region: &Region, query: &Query<'_>, is_late: bool) -> Vec<archive::Found> {
+    let (stored, catalog, mut all) = (region.stored(), region.catalog().await, Vec::new());
+    let mut next = Some(archive::Place::TOP);
+    while let Some(floor) = next {
+        let wanted = archive::PageQuery {
+            query: query.clone(),
+            floor,
+            is_held: &|stream, _, _| stream.node == 2,
+            is_late: &|| is_late,
+        };
+        let mut page = archive::Page::default();
+        archive::search_page(&stored, &catalog, &wanted, &mut page)
+            .await
+            .unwrap();
+        assert!(page.found.len() <= query.limit && page.reached < Some(floor));
+        all.extend(page.found);
+        next = page.reached;
+    }
+    all
 }
 
 fn gzip(text: &str) -> Vec<u8> {

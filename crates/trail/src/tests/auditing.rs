@@ -228,3 +228,31 @@ async fn outcomes_are_found_with_an_index_of_an_earlier_release() {
         assert_eq!(trail.search(&query(&[term])).unwrap().len(), 1, "{term:?}");
     }
 }
+
+#[tokio::test]
+async fn index_of_an_earlier_release_is_searched_and_then_rebuilt() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::open(options(folder.path())).unwrap();
+    let mut entry = Entry::new(&event("a", "key", 0), Record::Plain);
+    entry.terms = vec![Term::Outcomes.hash()];
+    trail.write(entry).await.unwrap();
+    write(&trail, 1, 400).await;
+    let index = || crate::store::read_index(folder.path(), 1, true);
+    until("the compression", || {
+        !folder.path().join("00000000000000000001.jsonl").exists()
+    })
+    .await;
+    drop(trail);
+    let mut old = index().unwrap();
+    old.has_caller_terms = false;
+    crate::store::save_index(folder.path(), &old);
+
+    let trail = Trail::open(options(folder.path())).unwrap();
+    let caller = query(&[Term::Caller {
+        name: "111122223333/a",
+        seen_by: None,
+    }]);
+    assert_eq!(trail.search(&caller).unwrap().len(), 1);
+    until("the new index", || index().unwrap().has_caller_terms).await;
+    assert_eq!(index().unwrap().lines_with(&[caller.terms[0].hash()]).len(), 1);
+}
