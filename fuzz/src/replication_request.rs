@@ -92,6 +92,7 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentResponse>, Status> {
     let service = receiver(ReceiverOptions {
         status: None,
         witness: None,
+        audit: None,
         forwarded_requests: None,
         forwarded_kmip: None,
         driver: None,

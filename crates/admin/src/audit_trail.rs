@@ -1,13 +1,15 @@
 //! Admin calls that search, read and copy the audit trails of the region's nodes.
 
 use crate::call::AdminCall;
-use kms_domain::vocabulary::AliasName;
-use kms_domain::vocabulary::{AccountId, KeyReference};
+use crate::identities::parse_field;
+use kms_domain::vocabulary::{AccountId, AliasName, KeyReference, RegionName};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
-use kms_service::audit::Position;
+use kms_service::audit::{Gap, Position, Reach};
 use kms_trail::node_id_of;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The listing name that pagination markers are bound to.
 const LISTING: &str = "SearchAuditTrail";
@@ -73,30 +75,55 @@ impl AdminCall {
 
         let mut filter = request.filter.unwrap_or_default();
         // Use this node's own state, because a search must also work without a quorum.
-        let alias_target = alias_target(&self.raft.view().state, &filter)?;
+        let state = Arc::clone(&self.raft.view().state);
+        filter.account_id = filter
+            .account_id
+            .map(|name| account_id(&state, name))
+            .transpose()?;
+        let alias_target = alias_target(&state, &filter)?;
         filter.resource = alias_target.clone().or(filter.resource);
-        let page = self.audit.search_region(&filter, &position, limit).await;
+        let peer = match &filter.archive_of {
+            None => None,
+            Some(name) => {
+                let peer = state.peer(&parse_field("archive_of", name)?).cloned();
+                Some(
+                    peer.ok_or_else(|| KmsError::NotFound(format!("{name} is not paired with this region")))?,
+                )
+            }
+        };
+        drop(state);
+
+        let reach = match &peer {
+            Some(peer) => Reach::ArchiveOf(peer),
+            None if filter.include_archive => Reach::Site,
+            None => Reach::Nodes,
+        };
+        let page = self.audit.search_region(&filter, &position, limit, reach).await;
 
         let events = page.events.into_iter().map(|(node_id, line)| v1::AuditEvent {
             node_id: node_id_of(node_id),
             record: line.text,
         });
-        let unsearched = page.silent.into_iter();
-        let next = page
-            .next
-            .map(|next| markers.sign(LISTING, AccountId::FIRST, &next.to_text()));
-        Ok(v1::SearchAuditTrailResponse {
+        let mut response = v1::SearchAuditTrailResponse {
             events: events.collect(),
-            next_marker: next,
+            next_marker: page
+                .next
+                .map(|next| markers.sign(LISTING, AccountId::FIRST, &next.to_text())),
             alias_target,
             has_archive: self.audit.archive().is_some(),
-            unsearched: unsearched
-                .map(|(node_id, problem)| v1::UnsearchedNode {
-                    node_id: node_id_of(node_id),
+            covers_archive: !matches!(reach, Reach::Nodes),
+            ..Default::default()
+        };
+        for (site, gap) in page.gaps {
+            match gap {
+                Gap::Node(node, problem) => response.unsearched.push(v1::UnsearchedNode {
+                    node_id: node_id_of(node),
                     problem,
-                })
-                .collect(),
-        })
+                }),
+                gap => response.gaps.push(gap.describe(&site)),
+            }
+        }
+        Ok(response)
     }
 
     /// Returns the raw lines of one node's trail.
@@ -117,8 +144,24 @@ impl AdminCall {
     }
 }
 
+/// Returns the id of the account with this name. Any other text stays as it is.
+fn account_id(state: &State, name: String) -> Result<String, KmsError> {
+    if name.parse::<AccountId>().is_ok() {
+        return Ok(name);
+    }
+    let mut named = state.accounts().filter(|account| account.name == name);
+    match (named.next(), named.next()) {
+        (Some(one), Some(other)) => Err(KmsError::Validation(format!(
+            "several accounts have that name, such as {} and {}: specify the id",
+            one.id, other.id
+        ))),
+        (Some(account), None) => Ok(account.id.to_string()),
+        (None, _) => Ok(name.clone()),
+    }
+}
+
 /// Returns the ARN of the key that the filter names by an alias. Records name only the key.
-fn alias_target(state: &State, filter: &v1::AuditFilter) -> Result<Option<String>, KmsError> {
+fn alias_target(state: &State, filter: &v1::AuditFilter) -> Result<Option<String>, OperationError> {
     let Some(name) = filter
         .resource
         .as_deref()
@@ -126,23 +169,56 @@ fn alias_target(state: &State, filter: &v1::AuditFilter) -> Result<Option<String
     else {
         return Ok(None);
     };
+    let served_for: Option<RegionName> = match &filter.served_for {
+        Some(region) => Some(parse_field("served_for", region)?),
+        None => None,
+    };
+
     let account = filter.account_id.as_deref();
-    let alias: Option<AliasName> = name.parse().ok();
-    let mut found = state
-        .accounts_with_keys(AccountId::FIRST)
-        .filter(|owner| account.is_none_or(|account| account == owner.as_str()))
-        .filter_map(|owner| state.alias(owner, alias.as_ref()?));
-    match (found.next(), found.next()) {
-        (Some(row), None) => {
-            let key = state.resolve(row.account, &KeyReference::KeyId(row.key_id))?;
-            Ok(Some(key.arn.to_text()))
-        }
-        (Some(one), Some(other)) => Err(KmsError::Validation(format!(
+    let keys_named = |region: Option<&RegionName>| -> Vec<_> {
+        let Ok(alias) = name.parse::<AliasName>().map(KeyReference::Alias) else {
+            return Vec::new();
+        };
+        let with_rows = state.accounts().map(|account| account.id);
+        let owners: BTreeSet<AccountId> = state
+            .accounts_with_keys(AccountId::FIRST)
+            .chain(with_rows)
+            .collect();
+        owners
+            .into_iter()
+            .filter(|owner| account.is_none_or(|account| account == owner.as_str()))
+            .filter_map(|owner| state.resolve_for(owner, &alias, region).ok())
+            // For another region's alias, one of this site counts only if it names a key that both have.
+            .filter(|key| {
+                region.is_none_or(|region| key.arn.region == *region || key.arn.key_id.is_multi_region())
+            })
+            .map(|key| key.arn)
+            .collect()
+    };
+
+    // A partner knows the aliases of the protected keys of which it has copies.
+    let mut found = keys_named(served_for.as_ref());
+    if found.is_empty() && served_for.is_none() {
+        found = state
+            .sites()
+            .flat_map(|peer| keys_named(Some(&peer.name)))
+            .collect();
+    }
+    match found.as_slice() {
+        [key] => Ok(Some(key.to_text())),
+        [one, other, ..] if one.account == other.account => Err(KmsError::Validation(format!(
+            "several regions have {name}, such as {} and {}: select one of them",
+            one.region, other.region
+        ))
+        .into()),
+        [one, other, ..] => Err(KmsError::Validation(format!(
             "several accounts have {name}, such as {} and {}: specify the account too",
             one.account, other.account
-        ))),
-        (None, _) => Err(KmsError::NotFound(format!(
+        ))
+        .into()),
+        [] => Err(KmsError::NotFound(format!(
             "{name:.256} was not found: search by key id, or by the alias's ARN to see its former keys"
-        ))),
+        ))
+        .into()),
     }
 }

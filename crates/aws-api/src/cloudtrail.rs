@@ -1,5 +1,5 @@
 //! CloudTrail's LookupEvents. An account sees the records of its own calls, and of other accounts' calls on
-//! its resources.
+//! its resources, whether this site or a stand-in served them, and whether a node or only the archive has them.
 
 use crate::api::{AuthenticatedRequest, AwsApi};
 use crate::refusal::Refusal;
@@ -12,11 +12,12 @@ use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1::AuditFilter;
 use kms_proto::internal::trail::v1::TrailLine;
-use kms_service::audit::{Position, Unaudited};
+use kms_service::audit::{Gap, Position, Reach, Unaudited};
 use kms_service::{Call, ReadOnly};
 use kms_trail::{Event, Identity};
 use prost_types::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The most events in one response.
@@ -24,6 +25,9 @@ const EVENTS_MAX: u32 = 50;
 
 /// The operation's name, to which its pagination tokens are bound.
 const LISTING: &str = "LookupEvents";
+
+/// Below this feature level, the next page may be requested from a node that cannot continue in an archive or a stand-in.
+const WIDE_SEARCH_LEVEL: u32 = 15;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -125,12 +129,32 @@ impl AwsApi {
         // Search after the authorization and outside its closure. The records are on the nodes' disks, not in
         // the state, so the search need not be repeated if the authorization is.
         let limit = lookup.max_results.unwrap_or(EVENTS_MAX);
-        let page = service.audit.search_region(&filter, &position, limit).await;
+        let state = Arc::clone(&self.authenticator.node().view().state);
+        let partners: Vec<_> = state
+            .sites()
+            .filter(|peer| service.replication.is_partner(&peer.name))
+            .cloned()
+            .collect();
+        let reach = if state
+            .region()
+            .is_some_and(|region| region.feature_level >= WIDE_SEARCH_LEVEL)
+        {
+            Reach::Region(&partners, &service.replication)
+        } else {
+            Reach::Nodes
+        };
+        drop(state);
+        let page = service
+            .audit
+            .search_region(&filter, &position, limit, reach)
+            .await;
 
-        let silent = page
-            .silent
-            .iter()
-            .map(|(node, problem)| unsearched_node_event(*node, problem, call));
+        let gaps: BTreeSet<String> = page
+            .gaps
+            .into_iter()
+            .map(|(site, gap)| text_for_account(&site, gap))
+            .collect();
+        let silent = gaps.into_iter().map(|text| unsearched_event(&text, call));
         let events = page
             .events
             .iter()
@@ -179,6 +203,7 @@ fn filter_of(lookup: &LookupRequest, account: AccountId) -> Result<AuditFilter, 
     }
     let mut filter = AuditFilter {
         account_id: Some(account.to_string()),
+        as_account: true,
         from: lookup.start_time.map(|start| time_of(start, 0)),
         // Event times are shown in whole seconds, so include all of the last second.
         to: lookup.end_time.map(|end| time_of(end, 999_000_000)),
@@ -230,7 +255,7 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
     let mut event: Event<'_> = serde_json::from_str(&line.text).unwrap_or_default();
     let is_own = event.recipient_account_id == account.to_string();
     let text = if is_own {
-        line.text.clone()
+        without_origin(&event, &line.text)
     } else {
         redact_for_owner(&mut event, &line.text, account)
     };
@@ -250,6 +275,16 @@ fn event_for_account(line: &TrailLine, account: AccountId) -> LookupEvent {
         username: identity.user_name.map(|name| name.into_owned()),
         resources: resources.collect(),
         cloud_trail_event: text,
+    }
+}
+
+/// Removes the access key that started the caller's session, which may belong to another account.
+fn without_origin(event: &Event<'_>, text: &str) -> String {
+    let identity = event.user_identity.as_ref();
+    match identity.and_then(|identity| identity.origin_access_key_id.as_deref()) {
+        // The identity precedes all text that a caller can choose.
+        Some(id) => text.replacen(&format!(",\"originAccessKeyId\":\"{id}\""), "", 1),
+        None => text.to_owned(),
     }
 }
 
@@ -291,12 +326,17 @@ fn redact_for_owner(event: &mut Event<'_>, text: &str, account: AccountId) -> St
     serde_json::Value::Object(record).to_string()
 }
 
-/// Returns a placeholder event for a node that could not be searched.
-fn unsearched_node_event(node: u64, problem: &str, call: &Call<ReadOnly>) -> LookupEvent {
-    let text = format!(
-        "node {node} of {} was not searched: {problem}",
-        call.context.region
-    );
+/// Describes a gap without the paths of the archive, which concern only operators.
+fn text_for_account(site: &str, gap: Gap) -> String {
+    match gap {
+        Gap::Archive(_) => Gap::Archive("an operator's search shows why".to_owned()),
+        gap => gap,
+    }
+    .describe(site)
+}
+
+/// Returns a placeholder event for a node, a stand-in or an archive that could not be searched.
+fn unsearched_event(text: &str, call: &Call<ReadOnly>) -> LookupEvent {
     LookupEvent {
         event_id: uuid::Uuid::new_v4().to_string(),
         event_name: "NodeNotSearched".to_owned(),

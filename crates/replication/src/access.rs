@@ -32,6 +32,8 @@ pub(crate) enum Topic {
     ForwardedRequest,
     KmipReservation,
     LastUses,
+    /// The audit records of what this site did for the caller.
+    AuditSearch,
     Aliases,
     KeyRecords,
     KnownKeys,
@@ -119,6 +121,9 @@ impl Topic {
             Self::ForwardedRequest => [NO,     NO,     NO,     NO,     YES,    NO,     YES,    YES,    YES,    YES],
             Self::KmipReservation  => [NO,     NO,     NO,     NO,     YES,    NO,     YES,    YES,    YES,    YES],
             Self::LastUses         => [NO,     NO,     NO,     NO,     YES,    NO,     YES,    YES,    YES,    YES],
+
+            // Only a partner's calls are served here. The records do not depend on this region's state.
+            Self::AuditSearch      => [NO,     NO,     NO,     NO,     YES,    NO,     NO,     YES,    YES,    YES],
 
             // The caller relies on what these answers omit, and a rolled-back region may get its newest disks back.
             Self::Aliases          => [NO,     NO,     NO,     NO,     YES,    NO,     NO,     YES,    NO,     YES],

@@ -5,6 +5,7 @@
 //! `kms-domain` decides what is due and what to send. Back-off, requests in flight and recent failures are
 //! kept only in memory, because a new leader can resume from the replicated state alone.
 
+mod audit_search;
 mod back_off;
 mod batch;
 mod block_copies;

@@ -67,6 +67,7 @@ routed!(
     CollectParcelsRequest,
     ReserveKmipChangeRequest,
     SearchKmipRequest,
+    SearchAuditRequest,
     ListAliasesRequest,
     ListKeyRecordsRequest,
     ReportStatusRequest,

@@ -12,6 +12,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod access;
+mod audit_search;
 mod block_copy;
 mod calling_region;
 mod dial;
@@ -37,6 +38,7 @@ mod witness;
 #[cfg(test)]
 mod tests;
 
+pub use audit_search::AuditSearcher;
 pub use calling_region::CallingRegion;
 pub use dial::{DialError, DialRegion};
 pub use driver::revocation_lists::revocation_lists_of_peers;

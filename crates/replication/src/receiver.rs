@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::access::{Condition, Topic};
+use crate::audit_search::AuditSearcher;
 use crate::driver::{Clock, Handle, kmip_reservations};
 use crate::forwarding::ForwardedRequestHandler;
 use crate::key_ring::KeyRing;
@@ -57,6 +58,8 @@ pub struct ReceiverOptions {
     pub forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
     pub witness: Option<Arc<dyn Witness>>,
+    /// Searches this site's audit records. If `None`, searches are rejected.
+    pub audit: Option<Arc<dyn AuditSearcher>>,
     /// Supplies this node's status. If `None`, requests for it are rejected.
     pub status: Option<Arc<dyn StatusSource>>,
     /// This node's driver. It is used to reject calls from regions that were rolled back or are too old.
@@ -72,6 +75,7 @@ pub struct Receiver {
     forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
     forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     witness: Option<Arc<dyn Witness>>,
+    audit: Option<Arc<dyn AuditSearcher>>,
     status: Option<Arc<dyn StatusSource>>,
     driver: Option<Handle>,
     permits: Semaphore,
@@ -99,6 +103,7 @@ impl Receiver {
             forwarded_requests,
             forwarded_kmip,
             witness,
+            audit,
             status,
             driver,
         } = options;
@@ -112,6 +117,7 @@ impl Receiver {
             forwarded_requests,
             forwarded_kmip,
             witness,
+            audit,
             status,
             driver,
             permits,
@@ -132,7 +138,7 @@ impl Receiver {
 
     fn permit_for(&self, topic: Topic) -> Result<SemaphorePermit<'_>, Status> {
         acquire_permit(match topic {
-            Topic::ForwardedRequest => &self.forwarded_permits,
+            Topic::ForwardedRequest | Topic::AuditSearch => &self.forwarded_permits,
             Topic::KmipSearch | Topic::KmipReservation => &self.frequent_permits,
             _ => &self.permits,
         })
@@ -255,6 +261,19 @@ impl ReplicationInternal for Receiver {
         Ok(Response::new(
             handler.respond_to_forwarded(request.into_inner()).await,
         ))
+    }
+
+    async fn search_audit(
+        &self,
+        request: Request<pb::SearchAuditRequest>,
+    ) -> Result<Response<pb::SearchAuditResponse>, Status> {
+        let admitted = self.admit(&request, Topic::AuditSearch).await?;
+        let Some(audit) = &self.audit else {
+            return Err(Status::unimplemented("this node searches no audit records"));
+        };
+        let query = request.into_inner().query.unwrap_or_default();
+        let lines = audit.search_for(&admitted.caller.peer.name, query).await;
+        Ok(Response::new(pb::SearchAuditResponse { lines: Some(lines) }))
     }
 
     async fn reserve_kmip_change(

@@ -8,7 +8,7 @@
 //! | Building the record of a call | `recording.rs`, `identity.rs`, `payload.rs`, `decisions.rs` |
 //! | Calls that are forwarded to another region | `recording/forwarded.rs` |
 //! | Signing the trail, and witnessing other trails | `checkpoints.rs` |
-//! | Searching and reading across the region's nodes | `search.rs`, `peers.rs` |
+//! | Searching the nodes, the archive and the stand-ins, and reading trails | `search.rs`, `peers.rs` |
 //! | Size limits of a record | `size.rs` |
 //! | Calls that a full disk still admits | `rationing.rs` |
 //! | Automatic key events | `automatic.rs` |
@@ -44,7 +44,7 @@ pub use peers::TrailService;
 pub use recording::HeldRecords;
 pub(crate) use recording::Recording;
 pub use restore::TrailStart;
-pub use search::Position;
+pub use search::{Gap, Position, Reach};
 pub use unsealing::SealedCalls;
 
 use checkpoints::Heads;
@@ -70,6 +70,7 @@ const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub struct Audit {
     trail: Arc<Trail>,
     archiver: Option<archive::Archiver>,
+    archive_searches: search::ArchiveSearches,
     former: FormerTrails,
     copies: Mutex<copying::Copies>,
     keep_ms: u64,
@@ -103,6 +104,7 @@ impl Audit {
     ) -> Self {
         Self {
             archiver: (files.archive).map(|stored| archive::Archiver::new(config, stored, &files.trail)),
+            archive_searches: search::ArchiveSearches::default(),
             former: files.former,
             copies: Mutex::default(),
             keep_ms: files.keep_ms,

@@ -185,6 +185,7 @@ impl World {
             "`HandOn`" => vec![is_admitted(receiver.hand_on(self.empty()).await)],
             "`ReserveKmipChange`" => vec![is_admitted(receiver.reserve_kmip_change(self.empty()).await)],
             "`ReportLastUses`" => vec![is_admitted(receiver.report_last_uses(self.empty()).await)],
+            "`SearchAudit`" => vec![is_admitted(receiver.search_audit(self.empty()).await)],
             "`FetchRevocationLists`" => vec![
                 is_admitted(receiver.fetch_revocation_lists(self.empty()).await),
                 self.answers_in_heartbeat(pb::FetchRevocationListsRequest::default())
@@ -246,7 +247,7 @@ fn is_admitted<T>(outcome: Result<T, Status>) -> bool {
 #[tokio::test]
 async fn receiver_enforces_every_cell_of_the_documented_table() {
     let table = documented_table();
-    assert_eq!(table.len(), 22);
+    assert_eq!(table.len(), 23);
 
     // Without any condition, everything is served.
     for condition in Condition::ALL.map(Some).into_iter().chain([None]) {

@@ -412,6 +412,7 @@ impl TestRegion {
             driver: None,
             status: None,
             witness: None,
+            audit: None,
             region: Arc::clone(self) as Arc<dyn LocalRegion>,
             key_ring: Arc::new(self.keys.clone()),
             clock: clock(),

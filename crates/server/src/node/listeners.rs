@@ -419,6 +419,7 @@ fn replication(
         driver: Some(running.replication.clone()),
         status: Some(Arc::new(automation)),
         witness: Some(Arc::<Audit>::clone(&running.audit)),
+        audit: Some(Arc::<Audit>::clone(&running.audit)),
     });
     let routes = standard_routes(REPLICATION, &[], &running.readiness).add_service(receiver);
 

@@ -1,13 +1,19 @@
 //! Builds the `userIdentity` element of a record, in AWS CloudTrail's format.
 
 use jiff::Timestamp;
-use kms_authz::{Caller, Session};
+use kms_authz::{Action, Caller, Session};
 use kms_domain::State;
+use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_trail::{Identity, SessionAttributes, SessionContext, SessionIssuer, WebIdFederationData};
 
 /// Describes the caller, adding the ids and names that the state has for it. `account` is the caller's.
-pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state: &State) -> Identity<'a> {
+pub(super) fn identity_of<'a>(
+    caller: &'a Caller,
+    account: &'a AccountId,
+    action: Action,
+    state: &State,
+) -> Identity<'a> {
     let arn = caller.principal().arn();
     let name = arn.rsplit('/').next().unwrap_or_default();
     let plain = Identity {
@@ -38,6 +44,8 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state:
                 .and_then(|key| key.user)
                 .map(|user| user.to_string().into()),
             access_key_id: Some(id.as_str().into()),
+            // This tells a search that the records of the new session will name their origin too.
+            origin_access_key_id: matches!(action, Action::Sts(_)).then(|| id.as_str().into()),
             ..plain
         },
         Caller::Session(session) => {
@@ -51,6 +59,10 @@ pub(super) fn identity_of<'a>(caller: &'a Caller, account: &'a AccountId, state:
                     of.into()
                 }),
                 access_key_id: Some(session.id.as_str().into()),
+                origin_access_key_id: session.inherited.origins.iter().find_map(|origin| match origin {
+                    IdentityId::AccessKey(id) => Some(id.as_str().into()),
+                    IdentityId::Account(_) | IdentityId::IamResource(_) => None,
+                }),
                 invoked_by: session
                     .via
                     .as_ref()

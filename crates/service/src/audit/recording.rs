@@ -344,7 +344,7 @@ impl<'a, A: CallAction> Recording<'a, A> {
         let resources = self.resources(state, decided);
 
         let mut event = Event {
-            user_identity: Some(identity_of(&context.caller, &self.account, state)),
+            user_identity: Some(identity_of(&context.caller, &self.account, self.action, state)),
             event_source: source_of(self.action).into(),
             event_name: self.action.name().into(),
             aws_region: region.as_str().into(),
