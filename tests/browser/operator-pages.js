@@ -263,7 +263,7 @@ await scenario(async (tools) => {
     await see(cardOf(page, HOME), "Degraded");
     await check(page, "operator-nodes");
     await go(page, "Search", "Audit search");
-    await see(page, `${HOME}, node 3:`);
+    await see(page, `node 3 of ${HOME} was not searched`);
   });
 
   await step("a region that hangs does not delay the others", async () => {

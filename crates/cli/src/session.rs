@@ -64,6 +64,17 @@ impl Session {
         session
     }
 
+    /// Returns a copy that selects the context of the region that `--for-region` names, for a command that reaches that
+    /// region's stand-ins by itself.
+    pub(crate) fn in_addressed_region(&self) -> Self {
+        let Some(region) = &self.options.for_region else {
+            return self.clone();
+        };
+        let mut session = self.in_context(region, None);
+        session.options.for_region = None;
+        session
+    }
+
     /// The output format.
     pub(crate) fn format(&self) -> Format {
         self.options.output

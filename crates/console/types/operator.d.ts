@@ -293,11 +293,27 @@ export interface AuditFilter {
   To?: string;
 }
 
-export interface AuditPage {
-  Events: { NodeId: number; Record: string }[];
-  NextMarker?: string;
-  Unsearched: { NodeId: number; Problem: string }[];
-  HasArchive: boolean;
+/** The sum of some audit records. */
+export interface Activity {
+  Calls: number;
+  Failed: number;
+  Operations: Record<string, number>;
+  Resources: string[];
+  Sources: string[];
+  Sites: string[];
+  FirstCall: string | null;
+  LastCall: string | null;
+}
+
+export interface CallerActivity extends Activity {
+  Who: string;
+}
+
+export interface FoundRecords {
+  Records: string[];
+  Callers: CallerActivity[];
+  Gaps: string[];
+  Truncated: boolean;
 }
 
 export interface Verification {
@@ -341,7 +357,7 @@ export interface Reads {
     },
   ];
   Blocks: [Nothing, { Blocks: Block[] }];
-  SearchAudit: [{ Filter: AuditFilter; Marker?: string }, AuditPage];
+  SearchAudit: [{ Filter: AuditFilter; AllRegions: boolean; Limit?: number }, FoundRecords];
   VerifyAudit: [{ Witness?: string; Without: [string, number][] }, Verification];
 }
 

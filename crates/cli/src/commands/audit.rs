@@ -6,44 +6,50 @@ pub(crate) mod copying;
 mod listing;
 pub(crate) mod revocations;
 
-use std::collections::BTreeSet;
+// The search of all sites, which the report on a leak uses too.
+pub(crate) mod activity;
+pub(crate) mod merged;
+pub(crate) mod record;
+pub(crate) mod searching;
+pub(crate) mod sites;
+pub(crate) mod target;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::{AuditEvent, AuditFilter, SearchAuditTrailRequest, SearchAuditTrailResponse};
+use kms_proto::admin::v1::AuditFilter;
 use kms_trail::{Query, Term};
 use prost_types::Timestamp;
 
-use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::floor::require_floor;
 use crate::output::Format;
+use crate::parse;
 use crate::session::{Session, block_on};
-use crate::{output, parse};
-use listing::{Listing, event_of, show};
+use listing::{Listing, ListingArgs};
+use sites::Sites;
+use target::Scope;
 
 /// The request timeout. It is long because a node reads files and may query the other nodes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The polling interval of `tail`.
-const TAIL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The number of events requested per page.
-const PAGE_EVENTS: u32 = 1_000;
-
 /// The maximum size of one response, in bytes.
-pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
+const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-const LIMIT_REACHED: &str = "there may be older events: raise --limit to see them";
+/// The number of events that a search shows by default.
+const EVENTS_DEFAULT: usize = 100;
 
 /// Commands on audit trails.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Search the audit events of all nodes of the region, newest first
+    /// Search the region's audit events at every site and in the archive, newest first
     #[command(after_help = "\
+The search covers the region's nodes, what other sites did in its place, and the archive. It names
+whatever it could not cover.
+
 Examples:
   kmsctl audit search --event Decrypt --user app --since 12h
+  kmsctl audit search --on alias/payroll --by-caller --since 90d --csv
   kmsctl audit search --changes --since 7d --limit 1000 --lines
   kmsctl audit search --denied --since 1h
   kmsctl audit search --archive --on KEY_ID --since 2027-01-01T00:00:00Z --until 2027-02-01T00:00:00Z")]
@@ -98,16 +104,20 @@ Examples:
 pub(crate) struct Search {
     #[command(flatten)]
     criteria: EventFilter,
-    /// Maximum number of events to show
-    #[arg(long, default_value_t = 100, value_name = "EVENTS")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
-    limit: u32,
+    /// Maximum number of events [default: 100, or all with --by-caller]
+    #[arg(long, value_name = "EVENTS", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
     /// Only events up to this time (2027-01-31T00:00:00Z) or age (30m, 12h, 7d)
     #[arg(long, value_parser = parse::time_or_age, value_name = "TIME")]
     until: Option<Timestamp>,
-    /// Print complete records as JSON, one per line
-    #[arg(long)]
-    lines: bool,
+    /// Search the events of every region
+    #[arg(long, conflicts_with = "archive")]
+    all_regions: bool,
+    /// Search only the trails on the region's own nodes
+    #[arg(long, conflicts_with_all = ["archive", "all_regions"])]
+    local: bool,
+    #[command(flatten)]
+    listing: ListingArgs,
     #[command(flatten)]
     archive: archive::ArchiveOptions,
     /// Also trust this region key for the archive; may be repeated
@@ -138,13 +148,13 @@ pub(crate) struct Verify {
 /// The options that select audit events.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct EventFilter {
-    /// Only requests by this user, or in a role session with this name
+    /// Only requests by this user, role or session: a name, an ARN, or the CALLER of a listing
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// Only requests by this account or on its resources
-    #[arg(long, value_name = "ACCOUNT_ID")]
+    /// Only requests by this account (ID or name) or on its resources
+    #[arg(long, value_name = "ACCOUNT")]
     account: Option<String>,
-    /// Only requests signed with this access key
+    /// Only requests signed with this access key, or in the sessions that it started
     #[arg(long, value_name = "ACCESS_KEY_ID")]
     access_key: Option<String>,
     /// Only requests on this key, user, role or policy (ID, name or ARN), or on the current key of alias/NAME
@@ -194,9 +204,14 @@ impl AuditCommand {
     /// Runs the command.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         match self {
-            Self::Search(search) => search.run(session).await,
+            Self::Search(search) => Box::pin(search.run(&session.in_addressed_region())).await,
             Self::Tail { criteria, lines } => {
-                tail(session, &criteria.resolve_alias(Some(session)).await?, *lines).await
+                Box::pin(searching::tail(
+                    &session.in_addressed_region(),
+                    criteria.filter(),
+                    *lines,
+                ))
+                .await
             }
             Self::Verify(verify) => verify.run(session).await,
             Self::AcknowledgeLoss {
@@ -215,33 +230,46 @@ impl Search {
         if self.archive.is_selected() {
             return Box::pin(self.run_on_archive(session.format(), Some(session))).await;
         }
-        let criteria = self.criteria.resolve_alias(Some(session)).await?;
+        let listing = Listing::new(session.format(), self.listing)?;
+        let sites = if self.local {
+            Box::pin(Sites::only_selected(session)).await?
+        } else {
+            Box::pin(Sites::find(session)).await?
+        };
+
+        let scope = Scope {
+            all_regions: self.all_regions,
+            with_archive: !self.local,
+        };
         let filter = AuditFilter {
             to: self.until,
-            ..criteria.filter()
+            ..self.criteria.filter()
         };
-        let mut listing = Listing::new(session.format(), self.lines);
-        let add = |page| listing.add(page);
-        let ends_at_archive = search(&connect(session).await?, &filter, self.limit, add).await?;
-        listing.finish()?;
-        if ends_at_archive {
-            output::print_stderr("the audit archive may have more events: add --archive to search it");
-        }
-        Ok(())
+        Box::pin(searching::search(&sites, scope, &filter, self.limit(), listing)).await
     }
 
     async fn run_on_archive(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
+        let listing = Listing::new(format, self.listing)?;
         let criteria = self.criteria.resolve_alias(session).await?;
         let query = Query {
             terms: criteria.terms(),
             from_ms: self.criteria.since.map_or(0, archive::ms_of),
             to_ms: self.until.map_or(u64::MAX, archive::ms_of),
             before: u64::MAX,
-            limit: self.limit as usize,
+            limit: self.limit(),
             bytes_max: usize::MAX,
         };
         let source = self.archive.open(session)?;
-        archive::search(&source, &self.signed_by, &query, format, self.lines).await
+        Box::pin(archive::search(&source, &self.signed_by, &query, listing)).await
+    }
+
+    /// A summary of only the newest events would mislead.
+    const fn limit(&self) -> usize {
+        match self.limit {
+            Some(limit) => limit as usize,
+            None if self.listing.by_caller => usize::MAX,
+            None => EVENTS_DEFAULT,
+        }
     }
 }
 
@@ -271,39 +299,27 @@ impl Verify {
 }
 
 impl EventFilter {
-    /// Replaces an alias with the key that it points to now, and says what will be searched for.
+    /// Replaces an alias with the key that it points to now, for a search of the archive alone.
     async fn resolve_alias(&self, session: Option<&Session>) -> Result<Self, Failure> {
-        let on = self.on.as_deref().unwrap_or_default();
-        if let Some((_, name)) = on.split_once(":alias/") {
-            output::print_stderr(&format!(
-                "an alias ARN selects requests on the alias itself: use --on alias/{name} for those on its key"
-            ));
-        }
-        if !on.starts_with("alias/") {
+        let Some(alias) = self.on.as_ref().filter(|on| on.starts_with("alias/")) else {
             return Ok(self.clone());
-        }
-
+        };
         let session = session.ok_or_else(|| {
             Failure::Usage(format!(
-                "cannot look up {on} without a running region: use the key ID"
+                "cannot look up {alias} without a running region: use the key ID"
             ))
         })?;
 
-        // The time range is empty, so that the nodes read no records.
-        let filter = AuditFilter {
-            to: Some(Timestamp::default()),
-            ..self.filter()
+        let sites = Box::pin(Sites::only_selected(session)).await?;
+        let scope = Scope {
+            all_regions: false,
+            with_archive: false,
         };
-        let request = SearchAuditTrailRequest {
-            filter: Some(filter),
-            ..Default::default()
-        };
-        let response = page(&connect(session).await?, request).await?;
-        let key = response.alias_target.ok_or(Failure::Incomplete("AliasTarget"))?;
-
-        output::print_stderr(&format!("searching for {key}, to which {on} points now"));
+        let key = searching::explain_targets(&sites, scope, &self.filter())
+            .await?
+            .pop();
         Ok(Self {
-            on: Some(key),
+            on: key.and_then(|key| key.0),
             ..self.clone()
         })
     }
@@ -329,8 +345,6 @@ impl EventFilter {
     fn terms(&self) -> Vec<Term<'_>> {
         let terms = [
             self.account.as_deref().map(Term::Account),
-            self.user.as_deref().map(Term::UserName),
-            self.access_key.as_deref().map(Term::AccessKey),
             self.on.as_deref().map(Term::resource),
             self.event.as_deref().map(Term::Name),
             self.id.as_deref().map(Term::Id),
@@ -339,7 +353,8 @@ impl EventFilter {
             self.error_code().map(Term::Error),
             self.request_id.as_deref().map(Term::Request),
         ];
-        terms.into_iter().flatten().collect()
+        let of_caller = Term::of_caller(self.user.as_deref(), self.access_key.as_deref(), None);
+        terms.into_iter().flatten().chain(of_caller).collect()
     }
 
     /// Returns the `errorCode` to select. Like CloudTrail, nodes record denials as AccessDenied.
@@ -350,106 +365,5 @@ impl EventFilter {
         } else {
             code
         }
-    }
-}
-
-/// Returns a connection for searches, to nodes that apply every criterion.
-pub(crate) async fn connect(session: &Session) -> Result<Connection, Failure> {
-    let connection = session.admin(TIMEOUT)?;
-    require_floor(&connection).await?;
-    Ok(connection)
-}
-
-async fn page(
-    connection: &Connection,
-    request: SearchAuditTrailRequest,
-) -> Result<SearchAuditTrailResponse, Failure> {
-    let response = connection.call_large(request, ANSWER_BYTES_MAX).await?;
-    for node in &response.unsearched {
-        output::print_stderr(&format!(
-            "events of node {} are missing: {}",
-            node.node_id, node.problem
-        ));
-    }
-    Ok(response)
-}
-
-/// Passes up to `remaining` matching events to `on_page`, one page at a time and newest first. Returns
-/// whether the nodes have no more events, but the region has an archive.
-async fn search(
-    connection: &Connection,
-    filter: &AuditFilter,
-    mut remaining: u32,
-    mut on_page: impl FnMut(Vec<AuditEvent>) -> Result<(), Failure>,
-) -> Result<bool, Failure> {
-    let mut marker = None;
-    loop {
-        let request = SearchAuditTrailRequest {
-            filter: Some(filter.clone()),
-            limit: Some(remaining.min(PAGE_EVENTS)),
-            marker,
-        };
-        let response = page(connection, request).await?;
-        remaining = remaining.saturating_sub(u32::try_from(response.events.len()).unwrap_or(remaining));
-        on_page(response.events)?;
-
-        marker = response.next_marker;
-        if marker.is_some() && remaining == 0 {
-            output::print_stderr(LIMIT_REACHED);
-        }
-        if marker.is_none() || remaining == 0 {
-            return Ok(remaining > 0 && response.has_archive);
-        }
-    }
-}
-
-/// Returns all matching events, newest first.
-async fn collect_events(connection: &Connection, filter: &AuditFilter) -> Result<Vec<AuditEvent>, Failure> {
-    let mut events = Vec::new();
-    let keep = |page| {
-        events.extend(page);
-        Ok(())
-    };
-    search(connection, filter, u32::MAX, keep).await?;
-    Ok(events)
-}
-
-/// Prints each new event once, oldest first. Consecutive searches overlap by 10 seconds, so that an event is
-/// not missed if its node writes it late.
-async fn tail(session: &Session, criteria: &EventFilter, lines: bool) -> Result<(), Failure> {
-    let seconds_ago = |seconds| Timestamp {
-        seconds: jiff::Timestamp::now().as_second() - seconds,
-        nanos: 0,
-    };
-    let mut shown = BTreeSet::new();
-    let mut from = criteria.since.unwrap_or_else(|| seconds_ago(0));
-
-    loop {
-        let filter = AuditFilter {
-            from: Some(from),
-            // Exclude events that a wrong clock dated more than an hour ahead.
-            to: Some(seconds_ago(-3_600)),
-            ..criteria.filter()
-        };
-        from = std::cmp::max_by_key(seconds_ago(10), from, |time| time.seconds);
-        let mut events = collect_events(&connect(session).await?, &filter).await?;
-
-        // Deduplicate by event ID, because every node records its own copy of an automatic event. Records
-        // without an ID are identified by their content.
-        let id = |event: &AuditEvent| match event_of(event).event_id {
-            id if id.is_empty() => kms_trail::digest_of(event.record.as_bytes()),
-            id => kms_trail::digest_of(id.as_bytes()),
-        };
-        let before = std::mem::replace(&mut shown, events.iter().map(id).collect());
-        // Each poll is itself audited. Hide those events unless `--event` selects them.
-        let is_search =
-            |event: &AuditEvent| criteria.event.is_none() && event_of(event).event_name == "SearchAuditTrail";
-        events.retain(|event| !before.contains(&id(event)) && !is_search(event));
-
-        events.reverse();
-        if !events.is_empty() {
-            show(session.format(), &events, lines)?;
-        }
-        tokio::time::sleep(TAIL_INTERVAL).await;
     }
 }

@@ -1,7 +1,7 @@
-// Searches the audit trails of all accounts and regions. The criteria are in the address, so a search can be
-// reloaded.
+// Searches the audit records of all accounts, at every site and in the archive. The criteria are in the address, so a
+// search can be reloaded.
 
-/** @import { AuditFilter, Region, Status } from "../../types/operator.js" */
+/** @import { AuditFilter, CallerActivity, Region, Status } from "../../types/operator.js" */
 /** @import { AuditRecord } from "../shared/audit.js" */
 /** @import { Column } from "../shared/table.js" */
 /** @import { Page } from "../shared/router.js" */
@@ -11,10 +11,9 @@ import { count } from "../shared/format.js";
 import { field, input, select } from "../shared/forms.js";
 import { href, navigate } from "../shared/router.js";
 import { table } from "../shared/table.js";
-import { button, card, command, empty, linkButton, load, notice, page, toast } from "../shared/ui.js";
-import { kmsctl } from "./api.js";
-import { MergedSearch, RECORDS_MAX } from "./parts/merged-search.js";
-import { withCode } from "./parts/problems.js";
+import { button, card, command, empty, linkButton, load, page, toast } from "../shared/ui.js";
+import { kmsctl, read } from "./api.js";
+import { ACTIVITY_COLUMNS, activityExport, incompleteNotice } from "./parts/activity.js";
 import { completeStatus } from "./status.js";
 
 /**
@@ -23,8 +22,8 @@ import { completeStatus } from "./status.js";
  */
 const TEXT_CRITERIA = /** @type {const} */ ([
   ["event", "EventName", "Operation", "Decrypt"],
-  ["account", "AccountId", "Account ID", ""],
-  ["user", "UserName", "User or session", ""],
+  ["account", "AccountId", "Account", "ID or name"],
+  ["user", "UserName", "Caller", "User, role, session or ARN"],
   ["access-key", "AccessKeyId", "Access key ID", ""],
   ["on", "Resource", "Resource", "Key ID, ARN or alias/NAME"],
   ["request-id", "RequestId", "Request ID", ""],
@@ -32,6 +31,9 @@ const TEXT_CRITERIA = /** @type {const} */ ([
 
 /** The records that are shown at first, and that each "Load older records" adds. */
 const STEP_RECORDS = 50;
+
+/** The most records that a page holds or exports. */
+const RECORDS_MAX = 2000;
 
 /** Each kind of call: its option, its label and its filter. */
 const KINDS = /** @type {const} */ ([
@@ -44,15 +46,27 @@ const KINDS = /** @type {const} */ ([
 /** @type {Page} */
 export async function auditPage({ query }) {
   const status = await completeStatus();
-  const regions = status.Regions.filter(
-    (region) => !query.get("region") || region.Region === query.get("region"),
-  );
+  const selected = status.Regions.find((region) => region.Region === query.get("region"));
+  const search = searchOf(selected ?? anyRegion(status), !selected, query);
   const subtitle = "Every call in every account, newest first. Your searches are recorded too.";
   return page(
     { title: "Audit search", subtitle },
     card({}, searchForm(status, query)),
-    results(regions, query),
+    aliasNotice(query.get("on") ?? ""),
+    query.get("by") === "caller" ? callersView(search) : recordsView(search),
   );
+}
+
+/**
+ * Returns a region through whose context `kmsctl` finds all others.
+ * @param {Status} status
+ * @returns {Region}
+ */
+export function anyRegion({ Regions }) {
+  const usable = Regions.filter((region) => region.Layout.Context && region.Reachability !== "unreachable");
+  const region = usable.find((each) => !each.Witness) ?? usable[0] ?? Regions[0];
+  if (!region) throw new Error("Your kmsctl.toml has no operator context.");
+  return region;
 }
 
 /**
@@ -67,6 +81,13 @@ function searchForm(status, query) {
     KINDS.map(([name, label]) => [name, label]),
     { value: query.get("kind") ?? "" },
   );
+  const by = select(
+    [
+      ["", "Each record"],
+      ["caller", "Totals for each identity"],
+    ],
+    { value: query.get("by") ?? "" },
+  );
   const range = timeRange(query);
   const texts = TEXT_CRITERIA.map(([name, , label, placeholder]) => ({
     name,
@@ -76,7 +97,9 @@ function searchForm(status, query) {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const values = Object.fromEntries(texts.map(({ name, control }) => [name, control.value.trim()]));
-    navigate(href(["audit"], { region: region.value, kind: kind.value, ...range.query(), ...values }));
+    navigate(
+      href(["audit"], { region: region.value, kind: kind.value, by: by.value, ...range.query(), ...values }),
+    );
   };
   return h(
     "form",
@@ -84,6 +107,7 @@ function searchForm(status, query) {
     field("Region", region),
     range.element,
     field("Show", kind),
+    field("List", by),
     texts.map(({ label, control }) => field(label, control)),
     h(
       "div",
@@ -136,75 +160,96 @@ function columns() {
 }
 
 /**
- * @param {Region[]} regions
+ * Returns a function that runs the search which an address describes, and one that shows its command.
+ * @param {Region} region
+ * @param {boolean} AllRegions
  * @param {URLSearchParams} query
  */
-function results(regions, query) {
+function searchOf(region, AllRegions, query) {
   const { filter, options } = criteriaOf(query);
-  const search = new MergedSearch(regions, filter);
-  const commands = regions.map((region) => kmsctl(region, "audit", "search", ...options)).join("\n");
-  const readAll = async () => {
-    await search.advance(RECORDS_MAX);
-    const older = search.hasMore() && `It has only the newest ${count(search.records.length, "record")}.`;
-    const missing = [older, ...search.gaps].filter(Boolean);
-    if (missing.length > 0) toast(`The export is incomplete. ${missing.join(" ")}`, "danger");
-    void view.reload();
-    return [...search.records];
+  return {
+    /** @param {number} [Limit] The number of records. Without it, they are summed up by caller. */
+    run: (Limit) => read(region, "SearchAudit", { Filter: filter, AllRegions, Limit }),
+    /** @param {string[]} more */
+    footer(...more) {
+      const line = kmsctl(region, "audit", "search", AllRegions && "--all-regions", ...options, ...more);
+      return h("div", { class: "card-footer" }, command(line));
+    },
   };
+}
+
+/** @param {string[]} gaps */
+function noneFound(gaps) {
+  return empty({
+    title: gaps.length > 0 ? "No records found so far" : "No records match",
+    text: "Values must match exactly.",
+  });
+}
+
+/** @param {ReturnType<typeof searchOf>} search */
+function recordsView(search) {
+  const readAll = async () => {
+    const { Records, Gaps, Truncated } = await search.run(RECORDS_MAX);
+    const missing = Truncated ? [`it has only the newest ${count(Records.length, "record")}`, ...Gaps] : Gaps;
+    if (missing.length > 0) toast(`The export is incomplete: ${missing.join("; ")}.`, "danger");
+    return Records.map((text) => JSON.parse(text));
+  };
+
   let wanted = STEP_RECORDS;
   const loadOlder = () => {
-    wanted = search.records.length + STEP_RECORDS;
+    wanted += STEP_RECORDS;
     return view.reload();
   };
   const view = load(async () => {
-    await search.advance(wanted);
-    const { records, gaps } = search;
-    const isFull = records.length >= RECORDS_MAX;
-    const title = gaps.size > 0 || search.hasMore() ? "No records found so far" : "No records match";
+    const { Records, Gaps, Truncated } = await search.run(wanted);
+    /** @type {AuditRecord[]} */
+    const rows = Records.map((text) => JSON.parse(text));
+    const older =
+      wanted >= RECORDS_MAX
+        ? "Narrow the search to see older records."
+        : button("Load older records", loadOlder, { small: true });
     return [
-      aliasNotice(filter.Resource),
-      gaps.size > 0 &&
-        notice(
-          "warning",
-          "Some audit trails were not searched",
-          [...gaps].map((gap) => h("p", {}, gap)),
-        ),
+      incompleteNotice(Gaps),
       card(
         {
           title: "Records",
-          description: `${count(records.length, "record")}${search.hasMore() ? " so far" : ""}`,
-          actions: records.length > 0 && exportMenu(readAll, "audit"),
+          description: `${count(rows.length, "record")}${Truncated ? " so far" : ""}`,
+          actions: rows.length > 0 && exportMenu(readAll, "audit"),
           flush: true,
         },
-        table({
-          label: "Audit records",
-          columns: columns(),
-          rows: records,
-          empty: empty({ title, text: "Values must match exactly." }),
-        }),
-        search.hasMore() &&
-          h(
-            "div",
-            { class: "pager" },
-            isFull
-              ? "Narrow the search to see older records."
-              : button("Load older records", loadOlder, { small: true }),
-          ),
-        h(
-          "div",
-          { class: "card-footer stack tight" },
-          search.hasArchive &&
-            h(
-              "p",
-              { class: "muted" },
-              withCode(
-                "The audit archive may hold older records. Search it with `kmsctl audit search --archive`.",
-              ),
-            ),
-          command(commands),
-        ),
+        table({ label: "Audit records", columns: columns(), rows, empty: noneFound(Gaps) }),
+        Truncated && h("div", { class: "pager" }, older),
+        search.footer(),
       ),
     ];
   });
   return view;
+}
+
+/** @param {ReturnType<typeof searchOf>} search */
+function callersView(search) {
+  /** @type {Column<CallerActivity>[]} */
+  const columns = [
+    { label: "Caller", class: "wide", cell: (row) => h("span", { class: "mono break" }, row.Who) },
+    ...ACTIVITY_COLUMNS,
+  ];
+  return load(async () => {
+    const { Callers: rows, Gaps, Truncated } = await search.run();
+    const gaps = Truncated
+      ? ["only the newest records are counted: narrow the search, or use kmsctl", ...Gaps]
+      : Gaps;
+    return [
+      incompleteNotice(gaps),
+      card(
+        {
+          title: "Callers",
+          description: count(rows.length, "caller"),
+          actions: rows.length > 0 && activityExport("Callers", ["Who"], rows, gaps),
+          flush: true,
+        },
+        table({ label: "Callers", columns, rows, empty: noneFound(gaps) }),
+        search.footer("--by-caller"),
+      ),
+    ];
+  });
 }

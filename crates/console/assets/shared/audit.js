@@ -62,14 +62,20 @@ export function callsOf(record) {
   return record.additionalEventData?.itemCount ?? 1;
 }
 
+/** The kinds of callers whose names could be those of users. */
+const CALLER_PREFIXES = new Map([
+  ["WebIdentityUser", "web-identity:"],
+  ["ProxyStore", "proxy-store:"],
+]);
+
 /**
- * Returns a short name for the caller. A role's session is `ROLE/SESSION`.
+ * Returns a short name for the caller, which searches accept. A role's session is `ROLE/SESSION`.
  * @param {AuditRecord} record
  */
 export function callerOf({ userIdentity: who = {} }) {
-  const role = who.type === "AssumedRole" && who.sessionContext?.sessionIssuer?.userName;
+  const role = who.type === "AssumedRole" && who.arn?.split("/").at(-2);
   const name = who.userName ?? who.invokedBy ?? who.accountId ?? "";
-  return role ? `${role}/${name}` : name;
+  return role ? `${role}/${name}` : `${CALLER_PREFIXES.get(who.type ?? "") ?? ""}${name}`;
 }
 
 /** @param {AuditRecord} record */
@@ -267,7 +273,7 @@ export function timeRange(query) {
  * Converts ISO 8601 text to the value of a `datetime-local` input, which is empty for invalid text.
  * @param {string | null} text
  */
-function toLocalTime(text) {
+export function toLocalTime(text) {
   const date = new Date(text ?? "");
   const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
   return Number.isNaN(local.getTime()) ? "" : local.toISOString().slice(0, 19);

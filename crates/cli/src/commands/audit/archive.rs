@@ -22,7 +22,8 @@ use tokio::time::timeout;
 
 use super::checking::{self, Sources, time};
 use super::listing::Listing;
-use super::{ANSWER_BYTES_MAX, LIMIT_REACHED, TIMEOUT};
+use super::record::Record;
+use super::{ANSWER_BYTES_MAX, TIMEOUT};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Column, Format};
@@ -45,7 +46,7 @@ const STREAMS: &[Column] = &[
 /// The options that select the audit archive.
 #[derive(Args, Debug, Default)]
 pub(crate) struct ArchiveOptions {
-    /// Read the audit archive instead of the nodes' trails. A node reads it for you, unless you name the
+    /// Read only the region's own audit archive. A node reads it for you, unless you name the
     /// region's folder in it: s3://BUCKET/PREFIX/CLUSTER/REGION, or a path
     #[arg(long, value_name = "LOCATION", num_args = 0..=1)]
     archive: Option<Option<Location>>,
@@ -205,7 +206,7 @@ impl Archive {
     }
 }
 
-pub(super) fn ms_of(time: Timestamp) -> u64 {
+pub(crate) fn ms_of(time: Timestamp) -> u64 {
     let ms = time.seconds.saturating_mul(1_000);
     u64::try_from(ms.saturating_add(i64::from(time.nanos / 1_000_000))).unwrap_or(0)
 }
@@ -215,8 +216,7 @@ pub(super) async fn search(
     source: &Archive,
     keys: &[String],
     query: &Query<'_>,
-    format: Format,
-    lines: bool,
+    mut listing: Listing,
 ) -> Result<(), Failure> {
     let region = source.region().await?;
     let catalog = source.catalog(keys, region.as_ref(), None).await?;
@@ -224,22 +224,19 @@ pub(super) async fn search(
         output::print_stderr(&format!("warning: {warning}"));
     }
 
-    let mut listing = Listing::new(format, lines);
     let mut shown = 0;
     let on_found = |found: Vec<archive::Found>| {
         shown += found.len();
-        let events = found.into_iter().map(|found| AuditEvent {
-            node_id: kms_trail::node_id_of(found.node),
-            record: found.text,
-        });
-        listing.add(events.collect())
+        found.into_iter().try_for_each(|found| {
+            listing.add(&Record::new(AuditEvent {
+                node_id: kms_trail::node_id_of(found.node),
+                record: found.text,
+            }))
+        })
     };
     let problems = Box::pin(archive::search(source, &catalog, query, on_found)).await?;
-    listing.finish()?;
+    listing.finish(&[], shown == query.limit)?;
 
-    if shown == query.limit {
-        output::print_stderr(LIMIT_REACHED);
-    }
     if problems.is_empty() {
         Ok(())
     } else {

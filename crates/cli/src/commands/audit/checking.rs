@@ -460,7 +460,7 @@ fn lost_trail(loss: &Finding) -> String {
     }
 }
 
-pub(super) fn time(ms: u64) -> String {
+pub(crate) fn time(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
     message::time(seconds, i32::try_from(ms % 1_000 * 1_000_000).unwrap_or_default())
 }

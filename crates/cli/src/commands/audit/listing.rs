@@ -1,14 +1,20 @@
-//! Prints audit events.
+//! Prints audit events, or their summary by caller.
 
-use kms_proto::admin::v1::AuditEvent;
-use kms_trail::Event;
-use serde_json::{Value, json};
+use clap::Args;
+use serde_json::{Map, Value, json};
 
+use super::activity::Callers;
+use super::record::Record;
 use crate::failure::Failure;
+use crate::output::report::{Report, ReportArgs};
 use crate::output::{self, Column, Format};
+
+/// The most rows that are printed together.
+const PAGE_ROWS: usize = 1_000;
 
 const EVENTS: &[Column] = &[
     ("TIME", "/Time"),
+    ("SITE", "/Site"),
     ("CALLER", "/Who"),
     ("OPERATION", "/Operation"),
     ("RESOURCES", "/Resources"),
@@ -17,105 +23,110 @@ const EVENTS: &[Column] = &[
     ("DECIDED BY", "/DecidedBy"),
 ];
 
-/// The output of a search, which arrives in pages.
-pub(super) struct Listing {
-    format: Format,
-    /// The events of the table. `None` for `--lines`, which may print millions and keeps none of them.
-    kept: Option<Vec<AuditEvent>>,
+const EVENTS_IN_CSV: &[Column] = &[
+    ("TIME", "/Time"),
+    ("SITE", "/Site"),
+    ("CALLER", "/Who"),
+    ("ACCESS KEY", "/AccessKeyId"),
+    ("OPERATION", "/EventName"),
+    ("CALLS", "/ItemCount"),
+    ("RESOURCES", "/Resources"),
+    ("SOURCE", "/Source"),
+    ("OUTCOME", "/Outcome"),
+    ("DECIDED BY", "/DecidedBy"),
+    ("REQUEST ID", "/RequestId"),
+    ("EVENT ID", "/EventId"),
+];
+
+const CALLERS: &[Column] = &[
+    ("CALLER", "/Who"),
+    ("CALLS", "/Calls"),
+    ("FAILED", "/Failed"),
+    ("FIRST", "/FirstCall"),
+    ("LAST", "/LastCall"),
+    ("SITES", "/Sites"),
+    ("SOURCES", "/Sources"),
+    ("OPERATIONS", "/Operations"),
+];
+
+/// The options that choose the output of a search.
+#[derive(Args, Clone, Copy, Debug)]
+pub(super) struct ListingArgs {
+    /// Sum up the events by caller
+    #[arg(long)]
+    pub(super) by_caller: bool,
+    /// Print complete records as JSON, one per line
+    #[arg(long, conflicts_with_all = ["by_caller", "csv"])]
+    lines: bool,
+    #[command(flatten)]
+    report: ReportArgs,
+}
+
+/// The output of a search. It may have millions of records, and keeps only a page of them.
+pub(super) enum Listing {
+    Lines,
+    Events(Report<'static>, Vec<Value>),
+    Callers(Report<'static>, Box<Callers>),
 }
 
 impl Listing {
-    pub(super) fn new(format: Format, lines: bool) -> Self {
-        let kept = (!lines).then(Vec::new);
-        Self { format, kept }
+    pub(super) fn new(format: Format, arguments: ListingArgs) -> Result<Self, Failure> {
+        let report = |member, columns| Report::new(format, arguments.report, member, columns);
+        Ok(match arguments {
+            ListingArgs { lines: true, .. } => Self::Lines,
+            ListingArgs { by_caller: true, .. } => Self::Callers(report("Callers", CALLERS)?, Box::default()),
+            _ if arguments.report.csv => Self::Events(report("Events", EVENTS_IN_CSV)?, Vec::new()),
+            _ => Self::Events(report("Events", EVENTS)?, Vec::new()),
+        })
     }
 
-    pub(super) fn add(&mut self, page: Vec<AuditEvent>) -> Result<(), Failure> {
-        match &mut self.kept {
-            Some(kept) => kept.extend(page),
-            None => show(self.format, &page, true)?,
+    pub(super) fn add(&mut self, record: &Record) -> Result<(), Failure> {
+        match self {
+            Self::Lines => output::print_text(&record.text)?,
+            Self::Callers(_, callers) => callers.add(record),
+            Self::Events(report, rows) => {
+                rows.push(record.row());
+                if rows.len() >= PAGE_ROWS {
+                    report.rows(&std::mem::take(rows))?;
+                }
+            }
         }
         Ok(())
     }
 
-    pub(super) fn finish(self) -> Result<(), Failure> {
-        self.kept.map_or(Ok(()), |kept| show(self.format, &kept, false))
-    }
-}
-
-pub(super) fn event_of(event: &AuditEvent) -> Event<'static> {
-    serde_json::from_str(&event.record).unwrap_or_default()
-}
-
-/// Prints events as a table, or their complete records if `lines` is set.
-pub(super) fn show(format: Format, events: &[AuditEvent], lines: bool) -> Result<(), Failure> {
-    if lines {
-        return match events {
-            [] => Ok(()),
-            events => {
-                let records: Vec<&str> = events.iter().map(|event| event.record.as_str()).collect();
-                output::print_text(&records.join("\n"))
+    /// Ends the output. `is_truncated` means that the search has stopped at its limit.
+    pub(super) fn finish(self, gaps: &[String], is_truncated: bool) -> Result<(), Failure> {
+        let more = Map::from_iter([("Truncated".to_owned(), is_truncated.into())]);
+        match self {
+            Self::Lines => gaps.iter().for_each(|gap| print_gap(gap)),
+            Self::Events(mut report, rows) => {
+                report.rows(&rows)?;
+                report.finish(gaps, more)?;
             }
-        };
+            Self::Callers(mut report, callers) => {
+                report.rows(&callers.into_rows())?;
+                report.finish(gaps, more)?;
+            }
+        }
+
+        if is_truncated {
+            output::print_stderr("there may be older events: raise --limit to see them");
+        }
+        Ok(())
     }
-    let rows: Vec<Value> = events.iter().map(row).collect();
+}
+
+pub(super) fn print_gap(gap: &str) {
+    output::print_stderr(&format!("incomplete: {gap}"));
+}
+
+/// Prints the new events of `tail` as a table, or their complete records if `lines` is set.
+pub(super) fn show(format: Format, records: &[Record], lines: bool) -> Result<(), Failure> {
+    if lines {
+        return records
+            .iter()
+            .try_for_each(|record| output::print_text(&record.text));
+    }
+    let rows: Vec<Value> = records.iter().map(Record::row).collect();
     output::print(format, &json!({ "Events": rows }), || output::list(&rows, EVENTS))
-}
-
-/// Returns the summary columns of an event, together with its complete record.
-pub(super) fn row(event: &AuditEvent) -> Value {
-    let record: Value = serde_json::from_str(&event.record).unwrap_or_default();
-    let node = event.node_id;
-    let event = event_of(event);
-    let identity = event.user_identity.unwrap_or_default();
-    let who = match identity
-        .user_name
-        .or(identity.principal_id)
-        .or(identity.invoked_by)
-    {
-        Some(name) => format!("{}/{name}", identity.account_id),
-        None => format!("node {node}"),
-    };
-    // Show only the resource part of an ARN, because the prefix is the same on every line.
-    let name = |arn: &str| arn.splitn(6, ':').nth(5).unwrap_or(arn).to_owned();
-    let resources = event.resources.iter().map(|resource| name(&resource.arn));
-    // One record stands for all items of a batch that share its key, encryption context and outcome.
-    let items = record["additionalEventData"]["itemCount"].as_u64().unwrap_or(1);
-    let operation = match items {
-        1 => event.event_name.to_string(),
-        _ => format!("{} ({items} items)", event.event_name),
-    };
-    json!({
-        "Time": record["eventTime"],
-        "Who": who,
-        "EventName": event.event_name,
-        "ItemCount": items,
-        "Operation": operation,
-        "Resources": resources.collect::<Vec<_>>(),
-        "Source": event.source_ip_address,
-        "Outcome": event.error_code.as_deref().unwrap_or("ok"),
-        "DecidedBy": event.additional_event_data.unwrap_or_default().decided_by,
-        "NodeId": node,
-        "Record": record,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{AuditEvent, EVENTS, json, output, row};
-
-    #[test]
-    fn record_of_several_items_shows_their_count() {
-        let rows = [json!({ "itemCount": 100 }), json!({})].map(|data| {
-            let record = json!({ "eventName": "Encrypt", "additionalEventData": data }).to_string();
-            row(&AuditEvent { node_id: 1, record })
-        });
-        assert_eq!(
-            (&rows[0]["ItemCount"], &rows[1]["ItemCount"]),
-            (&json!(100), &json!(1))
-        );
-        let table = output::list(&rows, EVENTS);
-        assert!(table.contains("Encrypt (100 items)"), "{table}");
-        assert_eq!(table.matches("items").count(), 1, "{table}");
-    }
 }

@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 
 use super::archive::{Archive, ms_of};
 use super::checking::time;
-use super::{TIMEOUT, listing, page};
+use super::record::Record;
+use super::{ANSWER_BYTES_MAX, TIMEOUT};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Column};
@@ -84,10 +85,11 @@ struct Changes {
 impl Change {
     fn new(event: &Event<'_>, parameters: &Value, line: &[u8]) -> Option<Self> {
         let link = link_of(line)?;
-        let mut row = listing::row(&AuditEvent {
+        let mut row = Record::new(AuditEvent {
             node_id: link.node,
             record: String::from_utf8_lossy(line).into_owned(),
-        });
+        })
+        .row();
 
         let arns = event.resources.iter().map(|resource| resource.arn.to_string());
         let is_shown = |name: &str| match name {
@@ -323,7 +325,7 @@ async fn latest_restore(connection: &Connection) -> Result<Option<Restore>, Fail
         limit: Some(1),
         marker: None,
     };
-    let notes = page(connection, request).await?.events;
+    let notes = connection.call_large(request, ANSWER_BYTES_MAX).await?.events;
     Ok(notes.first().and_then(|note| Restore::of(note.record.as_bytes())))
 }
 

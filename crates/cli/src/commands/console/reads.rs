@@ -5,7 +5,7 @@ use std::time::Duration;
 use kms_proto::admin::v1::{
     AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
     ListBlocksRequest, ListKmipObjectsRequest, ListUndoneChangesRequest, ListWrappingKeysRequest,
-    RegionStatusRequest, SearchAuditTrailRequest,
+    RegionStatusRequest,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -27,8 +27,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The rows of one page of accounts, access keys or KMIP objects.
 const PAGE_ROWS: i32 = 50;
 
-/// The events of one page of an audit search.
-const PAGE_EVENTS: u32 = 100;
+/// The most records that an audit search returns, and the most that it sums up.
+const RECORDS_MAX: usize = 2_000;
+const SUMMED_RECORDS_MAX: usize = 100_000;
 
 /// The most pages of 1,000 multi-Region keys that one read examines. Each page is an audited call.
 const KEY_PAGES_MAX: usize = 10;
@@ -75,7 +76,9 @@ pub(super) enum Read {
     },
     SearchAudit {
         filter: Box<Filter>,
-        marker: Option<String>,
+        all_regions: bool,
+        /// The number of records. Without it, the read returns their summary by caller.
+        limit: Option<usize>,
     },
     VerifyAudit {
         witness: Option<String>,
@@ -175,7 +178,11 @@ impl Read {
                 query(session, request).await?
             }
             Self::Blocks {} => query(session, ListBlocksRequest {}).await?,
-            Self::SearchAudit { filter, marker } => Box::pin(search(session, *filter, marker)).await?,
+            Self::SearchAudit {
+                filter,
+                all_regions,
+                limit,
+            } => Box::pin(search(session, *filter, all_regions, limit)).await?,
             Self::VerifyAudit { witness, without } => {
                 Box::pin(checking::verification_report(session, witness, without)).await?
             }
@@ -253,33 +260,33 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
     }))
 }
 
-async fn search(session: &Session, filter: Filter, marker: Option<String>) -> Result<Value, Failure> {
-    let time = |text: Option<String>| {
-        text.as_deref()
-            .map(parse::time)
-            .transpose()
-            .map_err(Failure::Usage)
+fn time(text: Option<String>) -> Result<Option<prost_types::Timestamp>, Failure> {
+    text.as_deref()
+        .map(parse::time)
+        .transpose()
+        .map_err(Failure::Usage)
+}
+
+async fn search(
+    session: &Session,
+    filter: Filter,
+    all_regions: bool,
+    limit: Option<usize>,
+) -> Result<Value, Failure> {
+    let filter = AuditFilter {
+        account_id: filter.account_id,
+        user_name: filter.user_name,
+        access_key_id: filter.access_key_id,
+        resource: filter.resource,
+        event_name: filter.event_name,
+        request_id: filter.request_id,
+        read_only: filter.read_only,
+        failed: filter.failed,
+        error_code: filter.error_code,
+        from: time(filter.from)?,
+        to: time(filter.to)?,
+        ..AuditFilter::default()
     };
-    let request = SearchAuditTrailRequest {
-        filter: Some(AuditFilter {
-            account_id: filter.account_id,
-            user_name: filter.user_name,
-            access_key_id: filter.access_key_id,
-            resource: filter.resource,
-            event_name: filter.event_name,
-            request_id: filter.request_id,
-            read_only: filter.read_only,
-            failed: filter.failed,
-            error_code: filter.error_code,
-            from: time(filter.from)?,
-            to: time(filter.to)?,
-            ..AuditFilter::default()
-        }),
-        limit: Some(PAGE_EVENTS),
-        marker,
-    };
-    let connection = audit::connect(session).await?;
-    Ok(message::of(
-        &connection.call_large(request, audit::ANSWER_BYTES_MAX).await?,
-    ))
+    let records = limit.map_or(SUMMED_RECORDS_MAX, |limit| limit.min(RECORDS_MAX));
+    audit::searching::for_console(session, &filter, all_regions, limit.is_none(), records).await
 }

@@ -20,7 +20,7 @@ const ATTRIBUTES = [
   ["", "All events"],
   ["Changes", "Changes only"],
   ["EventName", "Event name", "Decrypt"],
-  ["Username", "User or session name", "alice"],
+  ["Username", "User, role or session", "alice"],
   ["ResourceName", "Resource", "Key ID, ARN or alias/NAME"],
   ["ResourceType", "Resource type", "AWS::KMS::Key"],
   ["AccessKeyId", "Access key", "AKIA…"],
@@ -60,9 +60,7 @@ async function collect(search, from, limits) {
 /** @param {string[]} unsearched */
 export function unsearchedNotice(unsearched) {
   const lines = unsearched.map((text) => h("p", {}, text));
-  return (
-    lines.length > 0 && notice("warning", "Some records are missing, because a node did not respond", lines)
-  );
+  return lines.length > 0 && notice("warning", "Some records may be missing", lines);
 }
 
 /** @param {Search} search */

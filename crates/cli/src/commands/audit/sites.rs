@@ -1,0 +1,192 @@
+//! Finds the sites whose records a search covers, even while the selected one is down.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kms_proto::admin::v1::RegionStatusResponse;
+
+use super::TIMEOUT;
+use crate::commands::region::status::query_node;
+use crate::commands::status::collect::TIMEOUT as STATUS_TIMEOUT;
+use crate::connection::Connection;
+use crate::exit_code::ExitCode;
+use crate::failure::Failure;
+use crate::floor::require_floor;
+use crate::session::Session;
+
+/// A region's own site, or a witness.
+pub(crate) struct Site {
+    pub(crate) name: String,
+    pub(crate) is_witness: bool,
+    /// Its nodes, or the reason why they cannot be asked.
+    pub(crate) nodes: Result<Nodes, String>,
+}
+
+/// The nodes of a site that responds.
+pub(crate) struct Nodes {
+    pub(crate) connection: Connection,
+    pub(super) status: RegionStatusResponse,
+}
+
+/// The selected site and its peers.
+pub(crate) struct Sites {
+    selected: Site,
+    peers: Vec<Site>,
+}
+
+impl Sites {
+    /// Queries only the selected site.
+    pub(super) async fn only_selected(session: &Session) -> Result<Self, Failure> {
+        Ok(Self::around(
+            Nodes::query(|timeout| session.admin(timeout)).await?,
+        ))
+    }
+
+    /// Queries the selected site and all its peers. Fails if it refuses, or if neither it nor a peer responds.
+    pub(crate) async fn find(session: &Session) -> Result<Self, Failure> {
+        let mut sites = match Nodes::query(|timeout| session.admin(timeout)).await {
+            Ok(nodes) if nodes.has_region() => Self::around(nodes),
+            Err(failure) if failure.exit_code() != ExitCode::Unavailable => return Err(failure),
+            own => {
+                let problem = own.as_ref().map_or_else(reason, |_| NO_REGION.to_owned());
+                match Box::pin(Self::through_peer(session, problem)).await {
+                    Some(sites) => sites,
+                    None => return own.map(Self::around),
+                }
+            }
+        };
+
+        let Some(known) = sites.responding().next().map(|(_, nodes)| nodes.status.clone()) else {
+            return Ok(sites);
+        };
+        let peers = known.health.iter().flat_map(|health| &health.peers);
+        let queries = peers
+            .filter(|peer| peer.region != sites.selected.name)
+            .map(|peer| Box::pin(Site::query(session, &known.cluster, &peer.region, peer.witness)));
+        let peers = join_all(queries).await;
+        sites.peers.extend(peers);
+        Ok(sites)
+    }
+
+    fn around(nodes: Nodes) -> Self {
+        Self {
+            selected: Site::responding(nodes),
+            peers: Vec::new(),
+        }
+    }
+
+    /// Looks for a region that is paired with the selected one, which cannot be asked because of `problem`.
+    async fn through_peer(session: &Session, problem: String) -> Option<Self> {
+        let (selected, context) = session.context().ok()?;
+        let region = context.region.as_deref().unwrap_or(selected);
+
+        for (name, other) in &session.config().contexts {
+            // Another cluster can have a region of the same name, but not the same authority.
+            if name == selected || other.admin_server_ca != context.admin_server_ca {
+                continue;
+            }
+            let Ok(nodes) = Nodes::query(|timeout| session.admin_of(name, timeout)).await else {
+                continue;
+            };
+            let mut peers = nodes.status.health.iter().flat_map(|health| &health.peers);
+            if let Some(peer) = peers.find(|peer| peer.region == region) {
+                let selected = Site {
+                    name: region.to_owned(),
+                    is_witness: peer.witness,
+                    nodes: Err(problem),
+                };
+                let peers = vec![Site::responding(nodes)];
+                return Some(Self { selected, peers });
+            }
+        }
+        None
+    }
+
+    pub(super) fn selected(&self) -> &Site {
+        &self.selected
+    }
+
+    /// Returns all sites, the selected one first.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Site> {
+        std::iter::once(&self.selected).chain(&self.peers)
+    }
+
+    pub(crate) fn responding(&self) -> impl Iterator<Item = (&Site, &Nodes)> {
+        self.all()
+            .filter_map(|site| Some((site, site.nodes.as_ref().ok()?)))
+    }
+}
+
+const NO_REGION: &str = "its nodes are sealed, or have no data";
+
+impl Site {
+    fn responding(nodes: Nodes) -> Self {
+        Self {
+            name: nodes.status.region.clone(),
+            is_witness: nodes.status.health.as_ref().is_some_and(|health| health.witness),
+            nodes: Ok(nodes),
+        }
+    }
+
+    async fn query(session: &Session, cluster: &str, name: &str, is_witness: bool) -> Self {
+        let nodes = match Nodes::query(|timeout| session.admin_of(name, timeout)).await {
+            Ok(nodes) if !nodes.has_region() => Err(NO_REGION.to_owned()),
+            Ok(Nodes { status, .. }) if status.cluster != cluster || status.region != name => Err(format!(
+                "its context belongs to {} of {}",
+                status.region, status.cluster
+            )),
+            queried => queried.map_err(|failure| reason(&failure)),
+        };
+        Self {
+            name: name.to_owned(),
+            is_witness,
+            nodes,
+        }
+    }
+}
+
+impl Nodes {
+    async fn query(connect: impl Fn(Duration) -> Result<Connection, Failure>) -> Result<Self, Failure> {
+        let probe = connect(STATUS_TIMEOUT)?;
+        Box::pin(require_floor(&probe)).await?;
+        let first = Self {
+            status: Box::pin(query_node(&probe)).await?,
+            connection: connect(TIMEOUT)?,
+        };
+        if first.has_region() {
+            return Ok(first);
+        }
+
+        // A node that is sealed or has lost its disk knows nothing of the others.
+        let each_node = probe.each_node();
+        let statuses = join_all(each_node.iter().map(query_node)).await;
+        let member = first
+            .connection
+            .each_node()
+            .into_iter()
+            .zip(statuses)
+            .filter_map(|(connection, status)| {
+                Some(Self {
+                    connection,
+                    status: status.ok()?,
+                })
+            })
+            .find(Self::has_region);
+        Ok(member.unwrap_or(first))
+    }
+
+    fn has_region(&self) -> bool {
+        !self.status.incarnation.is_empty()
+    }
+}
+
+/// Describes a failure in one line.
+pub(crate) fn reason(failure: &Failure) -> String {
+    match failure {
+        Failure::Unreachable {
+            certificate_refused: false,
+            ..
+        } => "no node responds".to_owned(),
+        _ => Vec::from_iter(failure.to_string().split_whitespace()).join(" "),
+    }
+}
