@@ -4,6 +4,7 @@ mod completeness;
 mod examples;
 mod former_nodes;
 mod key_history;
+mod leaks;
 mod lost_records;
 mod searching;
 mod tampering;

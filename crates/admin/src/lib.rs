@@ -23,6 +23,7 @@ mod council;
 mod create_backup;
 mod describe_replication;
 mod dispatch;
+mod grants;
 mod identities;
 mod key_hierarchy;
 mod key_overrides;

@@ -316,6 +316,20 @@ export interface FoundRecords {
   Truncated: boolean;
 }
 
+export interface Descendant extends Activity {
+  Kind: "access key" | "grant" | "change" | "session";
+  Id: string;
+  Principal: string;
+  From: string | null;
+  CreationDate: string | null;
+  Status: string;
+}
+
+export interface LeakReport {
+  Descendants: Descendant[];
+  Gaps: string[];
+}
+
 export interface Verification {
   Trails: {
     Trail: string;
@@ -358,6 +372,7 @@ export interface Reads {
   ];
   Blocks: [Nothing, { Blocks: Block[] }];
   SearchAudit: [{ Filter: AuditFilter; AllRegions: boolean; Limit?: number }, FoundRecords];
+  TraceAccessKey: [{ AccessKeyId: string; Since?: string }, LeakReport];
   VerifyAudit: [{ Witness?: string; Without: [string, number][] }, Verification];
 }
 
@@ -372,6 +387,10 @@ export interface Changes {
   SettleLostRevocation: [{ Id: number; Apply: boolean }, { Left: unknown[] }];
   SetAccountStatus: [{ AccountId: string; Enabled: boolean }, Account];
   SetAccessKeyStatus: [{ AccessKeyId: string; Enabled: boolean }, AccessKey];
+  RevokeAccessKey: [
+    { AccessKeyId: string; Since?: string; Reason: string; WithDescendants: boolean },
+    LeakReport,
+  ];
   Block: [{ Who: string; Reason: string; ThisRegion: boolean }, { PeersWithoutCopy: string[] }];
   Unblock: [{ Who: string }, Nothing];
 }

@@ -46,7 +46,8 @@ pub struct AwsClient {
     host: String,
     region: String,
     clock_offset_ms: i64,
-    tls: Option<TlsConnector>,
+    /// The connector, and the name in the server's certificate.
+    tls: Option<(TlsConnector, &'static str)>,
 }
 
 impl AwsClient {
@@ -72,6 +73,11 @@ impl AwsClient {
 
     /// Connects with TLS, to a server whose certificate for `localhost` is from `ca`.
     pub fn with_tls(self, ca: &Path) -> anyhow::Result<Self> {
+        self.with_tls_for("localhost", ca)
+    }
+
+    /// Like [`Self::with_tls`], for a certificate with another name.
+    pub fn with_tls_for(self, name: &'static str, ca: &Path) -> anyhow::Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(ca)?)?;
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
@@ -79,7 +85,7 @@ impl AwsClient {
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Self {
-            tls: Some(Arc::new(config).into()),
+            tls: Some((Arc::new(config).into(), name)),
             ..self
         })
     }
@@ -250,12 +256,8 @@ impl AwsClient {
         let socket = TcpStream::connect(&self.host).await?;
         socket.set_nodelay(true)?;
         match &self.tls {
-            Some(tls) => {
-                exchange(
-                    Box::pin(tls.connect("localhost".try_into()?, socket)).await?,
-                    request,
-                )
-                .await
+            Some((tls, name)) => {
+                exchange(Box::pin(tls.connect((*name).try_into()?, socket)).await?, request).await
             }
             None => exchange(socket, request).await,
         }

@@ -75,6 +75,7 @@ pub mod imports;
 pub mod interop;
 pub mod kmip;
 pub mod kubernetes;
+pub mod leaks;
 pub mod ledger;
 pub mod listeners;
 pub mod load;

@@ -296,6 +296,21 @@ async fn pages_are_accessible_and_changes_need_the_terminal() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
+async fn consoles_tell_callers_apart_and_revoke_a_leaked_key() -> anyhow::Result<()> {
+    let Some(browser) = find_browser("searches and leaks in the consoles")? else {
+        return Ok(());
+    };
+    let cluster = start_cluster("operator-audit", &[US], 1).await?;
+    let mut input = input(&cluster)?;
+    input["auditorConfig"] = json!(Person::new(&cluster, "auditor", "audrey")?.config);
+    let serve = async |request: Value| respond(&cluster, &request);
+    browser.run_with("operator-audit.js", input, serve).await?;
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn guided_failover_and_failback_work_by_keyboard() -> anyhow::Result<()> {
     let Some(browser) = find_browser("the guided failover and failback")? else {
         return Ok(());

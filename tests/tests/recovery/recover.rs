@@ -1,6 +1,7 @@
 //! `kmsctl recover` leads from each disaster back to OK. The operator only starts nodes, and makes the decisions.
 
 mod scene;
+mod who_did;
 
 use anyhow::{Context, ensure};
 use kms_harness::scratch::copy_folder;

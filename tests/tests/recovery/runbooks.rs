@@ -63,18 +63,17 @@ async fn runbook_revokes_a_leaked_access_key_in_every_region() -> anyhow::Result
     enable_approvals(&cluster).await?;
     let page = LEAKED_CREDENTIAL.replace("AKIAIOSFODNN7EXAMPLE", &leaked.access_key_id);
 
-    run(&cluster, &page, "## 1. Block the key in every region").await?;
+    run(&cluster, &page, "## 1. Revoke the key and its descendants").await?;
     for region in THREE_REGIONS {
         assert!(
             !may_list(&cluster, region, &leaked).await?,
             "{region} accepts the key"
         );
     }
-    run(&cluster, &page, "## 2. Delete the key").await?;
-    run(&cluster, &page, "## 3. Issue a new key").await?;
-    assert!(cluster.folder().join("app.secret").is_file());
-    let events = run(&cluster, &page, "## 4. Find out what the key did").await?;
+    let events = run(&cluster, &page, "## 2. Review what they did").await?;
     assert!(events.contains("ListKeys"), "{events}");
+    run(&cluster, &page, "## 3. Replace the key").await?;
+    assert!(cluster.folder().join("app.secret").is_file());
     run(&cluster, &page, "## Verify").await?;
     run(&cluster, &page, "## Undo").await?;
     assert!(!may_list(&cluster, REGION, &leaked).await?, "a deleted key works");

@@ -77,6 +77,7 @@ rules! {
     ListLostRevocations: Auditor;
     ReadAuditArchive: Auditor;
     ReadAuditTrail: Auditor;
+    FindGrants: Auditor;
     SearchAuditTrail: Auditor;
 
     // These change nothing, but their results allow guessing a passphrase offline.
@@ -107,6 +108,7 @@ rules! {
     InstallRevocationLists: Operator;
     RemoveKmipDevice: Operator;
     RemoveProxyCredential: Operator;
+    RevokeGrant: Operator;
     WithdrawKey: Operator;
 
     // Where these override other regions, break-glass takes two operators.

@@ -285,6 +285,8 @@ impl Admin for Service {
             partner_blocks: Vec::new(),
         },
         search_audit_trail: admin::SearchAuditTrailRequest => admin::SearchAuditTrailResponse,
+        find_grants: admin::FindGrantsRequest => admin::FindGrantsResponse,
+        revoke_grant: admin::RevokeAnyGrantRequest => admin::RevokeAnyGrantResponse,
         read_audit_trail: admin::ReadAuditTrailRequest => admin::ReadAuditTrailResponse,
         list_audit_archive: admin::ListAuditArchiveRequest => admin::ListAuditArchiveResponse,
         read_audit_archive: admin::ReadAuditArchiveRequest => admin::ReadAuditArchiveResponse,

@@ -22,6 +22,7 @@ const ROUTES = [
   { path: "/replication", load: async () => (await import("./replication.js")).replicationPage },
   { path: "/backups", load: async () => (await import("./backups.js")).backupsPage },
   { path: "/accounts/:tab?", load: async () => (await import("./accounts.js")).accountsPage },
+  { path: "/audit-leak", load: async () => (await import("./leak.js")).leakPage },
   { path: "/blocks", load: async () => (await import("./blocks.js")).blocksPage },
   { path: "/kmip", load: async () => (await import("./kmip.js")).kmipPage },
   { path: "/audit", load: async () => (await import("./audit.js")).auditPage },
@@ -47,6 +48,7 @@ const NAVIGATION = [
     title: "Access",
     links: [
       { label: "Accounts", path: "/accounts", icon: "users" },
+      { label: "Leaked key", path: "/audit-leak", icon: "warning" },
       { label: "Blocks", path: "/blocks", icon: "lock" },
       { label: "KMIP objects", path: "/kmip", icon: "key" },
     ],

@@ -57,6 +57,7 @@ const FOR_AUDITORS: &[&str] = &[
     "ListLostRevocations",
     "ReadAuditArchive",
     "ReadAuditTrail",
+    "FindGrants",
     "SearchAuditTrail",
 ];
 

@@ -1,4 +1,4 @@
-//! `kmsctl access-keys`: creates, lists, disables, enables and deletes access keys. A new secret is written
+//! `kmsctl access-keys`: creates, lists, disables, enables, revokes and deletes access keys. A new secret is written
 //! only to the destination that the operator chose.
 
 use std::path::{Path, PathBuf};
@@ -13,6 +13,7 @@ use tonic::Code;
 use zeroize::Zeroizing;
 
 use super::accounts::with_regions;
+use super::leak::Revoke;
 use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
 use crate::confirm::confirm;
 use crate::connection::Connection;
@@ -41,12 +42,14 @@ pub(crate) enum AccessKeysCommand {
         /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
     },
-    /// Disable an access key, so that requests signed with it are rejected
+    /// Disable an access key, so that requests signed with it are rejected; its sessions go on
     Disable {
         /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
     },
-    /// Permanently delete an access key and its secret
+    /// Stop a leaked access key and its sessions everywhere, and find and revoke what descends from it
+    Revoke(Revoke),
+    /// Permanently delete an access key and its secret; its sessions go on
     Delete {
         /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
@@ -117,8 +120,13 @@ impl AccessKeysCommand {
             Self::List { account, page } => list(session, account.as_ref(), page).await,
             Self::Enable { access_key_id } => show(session, &set_status(session, access_key_id, true).await?),
             Self::Disable { access_key_id } => {
-                show(session, &set_status(session, access_key_id, false).await?)
+                show(session, &set_status(session, access_key_id, false).await?)?;
+                if session.format() == Format::Table {
+                    output::print_stderr(&format!("note: {}", sessions_warning(access_key_id)));
+                }
+                Ok(())
             }
+            Self::Revoke(revoke) => Box::pin(revoke.run(session)).await,
             Self::Delete { access_key_id, yes } => delete(session, access_key_id, *yes).await,
         }
     }
@@ -288,9 +296,20 @@ pub(crate) async fn set_status(
     response.access_key.ok_or(Failure::Incomplete("AccessKey"))
 }
 
+/// Says what disabling or deleting an access key leaves working.
+pub(crate) fn sessions_warning(access_key_id: &str) -> String {
+    format!(
+        "Sessions that were started with it stay valid for up to 36 hours. `kmsctl access-keys revoke {access_key_id}` \
+         ends them."
+    )
+}
+
 async fn delete(session: &Session, access_key_id: &str, yes: bool) -> Result<(), Failure> {
     confirm(
-        &format!("Access key {access_key_id} and its secret will be permanently deleted."),
+        &format!(
+            "Access key {access_key_id} and its secret will be permanently deleted.\n{}",
+            sessions_warning(access_key_id)
+        ),
         yes,
     )?;
     let request = DeleteAccessKeyRequest {

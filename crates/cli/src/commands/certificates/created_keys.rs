@@ -109,7 +109,8 @@ impl CreatedKeys {
 
         let question = format!(
             "They created these access keys, and may still have the secrets:\n{}\nDeactivate all of them? \
-             Applications that use them will be rejected. Any answer but yes leaves them active.",
+             Applications that use them will be rejected, but their sessions stay valid for up to 36 hours. Any answer but \
+             yes leaves them active.",
             self.table()
         );
         match confirm(&question, false) {

@@ -5,18 +5,21 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::values::{Name, Reason};
+use crate::commands::access::leak::Leak;
 use crate::commands::access::{access_keys, accounts, blocks};
 use crate::commands::recovery::failback::{self, KeySelection};
 use crate::commands::recovery::{disputes, failover};
 use crate::failure::Failure;
-use crate::json as message;
 use crate::session::{Session, TIMEOUT};
+use crate::{json as message, parse};
 
 /// The most regions that one failover may name. It keeps the whole prompt on the screen.
 const LOST_REGIONS_MAX: usize = 8;
 
 /// The limit of a region's name, for the same purpose.
 const REGION_BYTES_MAX: usize = 64;
+
+const SIGNED_WITH_KEY: &str = "that is signed with this access key";
 
 /// A change in the region of one context.
 #[derive(Debug, Deserialize)]
@@ -49,6 +52,7 @@ pub(super) enum Change {
         access_key_id: Name,
         enabled: bool,
     },
+    RevokeAccessKey(Revocation),
     Block {
         who: Name,
         reason: Reason,
@@ -65,6 +69,17 @@ pub(super) enum Change {
 pub(super) enum Keys {
     All,
     One(Name),
+}
+
+/// The revocation of a leaked access key.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(super) struct Revocation {
+    access_key_id: Name,
+    reason: Reason,
+    /// A time in RFC 3339.
+    since: Option<Name>,
+    with_descendants: bool,
 }
 
 /// A failover that follows a dry run.
@@ -186,8 +201,14 @@ impl Change {
                     "Disable an access key"
                 },
                 vec![("access key", access_key_id.to_string())],
-                status_effect("that is signed with this access key", *enabled),
+                if *enabled {
+                    status_effect(SIGNED_WITH_KEY, true)
+                } else {
+                    let sessions = access_keys::sessions_warning(&access_key_id.to_string());
+                    format!("{} {sessions}", status_effect(SIGNED_WITH_KEY, false))
+                },
             ),
+            Self::RevokeAccessKey(revocation) => revocation.describe(),
             Self::Block { who, reason, this_region } => (
                 "Block an identity",
                 vec![("identity", who.to_string()), ("reason", reason.quoted())],
@@ -250,6 +271,7 @@ impl Change {
                 access_key_id,
                 enabled,
             } => message::of(&access_keys::set_status(session, &access_key_id.to_string(), *enabled).await?),
+            Self::RevokeAccessKey(revocation) => Box::pin(revocation.apply(session)).await?,
             Self::Block {
                 who,
                 reason,
@@ -297,6 +319,34 @@ impl Keys {
             keys,
             ..KeySelection::default()
         }
+    }
+}
+
+impl Revocation {
+    fn describe(&self) -> (&'static str, Vec<(&'static str, String)>, String) {
+        let mut facts = vec![("access key", self.access_key_id.to_string())];
+        facts.extend(self.since.as_ref().map(|since| ("since", since.to_string())));
+        facts.push(("reason", self.reason.quoted()));
+
+        let effect = "All regions will reject this access key and its sessions.";
+        if !self.with_descendants {
+            return ("Revoke a leaked access key", facts, effect.to_owned());
+        }
+        (
+            "Revoke a leaked access key and its descendants",
+            facts,
+            format!(
+                "{effect} The access keys that descend from it are rejected too, and such grants are permanently revoked."
+            ),
+        )
+    }
+
+    async fn apply(&self, session: &Session) -> Result<Value, Failure> {
+        let since = self.since.as_ref().map(|since| parse::time(&since.to_string()));
+        let id = self.access_key_id.to_string();
+        Leak::new(&id, since.transpose().map_err(Failure::Usage)?)?
+            .revoke_as_confirmed(session, &self.reason.text(), self.with_descendants)
+            .await
     }
 }
 

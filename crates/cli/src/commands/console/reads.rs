@@ -80,6 +80,11 @@ pub(super) enum Read {
         /// The number of records. Without it, the read returns their summary by caller.
         limit: Option<usize>,
     },
+    /// What descends from a leaked access key.
+    TraceAccessKey {
+        access_key_id: String,
+        since: Option<String>,
+    },
     VerifyAudit {
         witness: Option<String>,
         without: Vec<(String, u64)>,
@@ -183,6 +188,10 @@ impl Read {
                 all_regions,
                 limit,
             } => Box::pin(search(session, *filter, all_regions, limit)).await?,
+            Self::TraceAccessKey { access_key_id, since } => {
+                let leak = crate::commands::access::leak::Leak::new(&access_key_id, time(since)?)?;
+                Box::pin(leak.report(session)).await?
+            }
             Self::VerifyAudit { witness, without } => {
                 Box::pin(checking::verification_report(session, witness, without)).await?
             }
