@@ -87,7 +87,7 @@ fn node_variables(topology: &Topology, out: &Path, node: &Node) -> Value {
 }
 
 /// Returns the names of the files that a node may replace or delete when its seals change.
-fn root_key_files(section: &Value) -> BTreeSet<&str> {
+pub(crate) fn root_key_files(section: &Value) -> BTreeSet<&str> {
     let named = section.as_object().into_iter().flat_map(|seals| seals.values());
     named
         .chain([section])

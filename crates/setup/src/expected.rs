@@ -18,7 +18,7 @@ pub const FILE: &str = "expected.toml";
 /// The expected state of an installation.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Expected {
-    /// A number that grows whenever any other field, a certificate or a revocation list changes.
+    /// A number that grows whenever any other field changes.
     pub revision: u64,
     /// The name of the installation.
     pub cluster: String,

@@ -2,10 +2,12 @@
 
 use crate::expected::Expected;
 use crate::files::{read_toml, write_private};
+use crate::revision::NodeFiles;
 use crate::topology::Topology;
 use crate::write::Paths;
 use kms_text::stamp::Sections;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 const FILE: &str = "generated.toml";
@@ -20,12 +22,12 @@ pub struct Generated {
     pub(crate) protects_accounts_by_default: bool,
     /// Whether the topology must choose each site's seal and audit archive. The first run decides that too.
     pub(crate) requires_choices: bool,
-    /// A digest of the certificates and revocation lists for which the revision stands.
-    pub(crate) certificates: Option<String>,
     /// The topology of the last complete run.
     pub(crate) topology: Sections,
     /// What that run expects of the nodes.
     pub(crate) expected: Option<Expected>,
+    /// The files of each node's folder, by `REGION/node-ID`.
+    pub(crate) files: BTreeMap<String, NodeFiles>,
 }
 
 impl Generated {

@@ -182,7 +182,7 @@ impl<'a> Revocation<'a> {
             remove_if_present(path)?;
         }
 
-        self.signer.update_revision(&self.out)?;
+        self.signer.update_stamps(&self.out)?;
         Ok(written)
     }
 

@@ -160,7 +160,7 @@ impl Signer<'_> {
         private_folder(&out.join(&profile.folder))?;
         write_public(&profile.request(out), request.as_bytes())?;
         write_public(&files.certificate, issued.pem().as_bytes())?;
-        self.update_revision(out)?;
+        self.update_stamps(out)?;
         Ok(issued)
     }
 

@@ -33,7 +33,6 @@ use crate::haproxy::balancer_file;
 use crate::inventory::Profile;
 use crate::kmip::KMIP;
 use crate::record::RegionRecord;
-use crate::revision::certificates_digest;
 use crate::revocation::entries;
 use crate::root_key::generate_root_key;
 use crate::seals::RegionSeals;
@@ -99,10 +98,7 @@ pub fn write(topology: &Topology, paths: &Paths) -> anyhow::Result<Vec<PathBuf>>
     }
 
     // The defaults are saved first, so that an interrupted first run keeps them.
-    let mut record = Generated::read_or_start(topology, paths)?;
-    if record.certificates.is_none() {
-        record.certificates = Some(certificates_digest(topology, &paths.out, &paths.authorities)?);
-    }
+    let record = Generated::read_or_start(topology, paths)?;
     record.write(&paths.out)?;
 
     // With a list from the start, revoking a KMIP client needs no restart, which would disturb the others.

@@ -14,6 +14,8 @@
     config: "{{ lookup('file', folder ~ '/kmsd.toml', rstrip=false) }}"
     installed: "{{ concord_found.files | items2dict(key_name='path', value_name='checksum') }}"
     is_new: "{{ '/etc/concord/kmsd.toml' not in installed }}"
+    stamp: "{{ lookup('file', folder ~ '/stamp.toml') }}"
+    record: "{{ lookup('file', inventory_dir ~ '/generated.toml') }}"
   block:
     - name: List the files of the node's folder
       vars:
@@ -60,24 +62,44 @@
         quiet: true
       when: not is_new
 
-    - name: Read which revision is installed
+    - name: Read which revision and version are installed
       ansible.builtin.command:
-        argv: [sed, -n, "s/^revision = //p", /etc/concord/stamp.toml]
-      register: concord_revision
+        argv: [sed, -n, -E, "/^(revision|version) = /p", /etc/concord/stamp.toml]
+      register: concord_stamp
       changed_when: false
       check_mode: false
       when: "'/etc/concord/stamp.toml' in installed"
 
-    # Older files could lack the only seal that opens, or the approvals.
+    # Older files could have a replaced key or secret, or lack the only seal that opens, or the approvals.
     - name: Check that the output folder is current
       vars:
-        revision: "{{ lookup('file', folder ~ '/stamp.toml') | regex_search('(?<=revision = )[0-9]+') }}"
+        found: "{{ concord_stamp.stdout | default('') }}"
+        revision: (?<=revision = )[0-9]+
       ansible.builtin.assert:
-        that: concord_revision.stdout | default(0) | int <= revision | int
+        that:
+          - found | regex_search(revision) | default(0, true) | int <= stamp | regex_search(revision) | int
+          - found | regex_search('(?<=version = .)[0-9a-f]+') | default('', true) in record
         fail_msg: >-
-          The machine has files from a later run of `kmsctl setup` than {{ folder }}.
+          The machine has files from a later run of `kmsctl setup` than {{ folder }}, or from another copy of it.
           See docs/operations/changes.md#outdated-copies.
         quiet: true
+
+    # Without a new version, an older copy of the output folder could later undo the replacement.
+    - name: Check that setup has recorded each changed file
+      vars:
+        key: "{{ stamp | regex_search('(?<=key = .)[0-9a-f]+') }}"
+        file: "{{ item | relpath(folder) }}"
+        checksums: >-
+          {{ concord_wanted.files | items2dict(key_name='path', value_name='checksum')
+             | combine({folder ~ '/kmsd.toml': config | hash('sha1')}) }}
+      ansible.builtin.assert:
+        that: (key ~ file ~ checksums[item]) | hash('sha1') in record
+        fail_msg: "{{ item }} has changed since `kmsctl setup` last ran. Run that command again."
+        quiet: true
+      loop: "{{ checksums | list }}"
+      when:
+        - file != 'stamp.toml'
+        - installed.get('/etc/concord/' ~ file, checksums[item]) != checksums[item]
 
     - name: Create the configuration folders
       ansible.builtin.file:

@@ -4,7 +4,6 @@ use super::Writer;
 use crate::expected::{self, Expected};
 use crate::generated::Generated;
 use crate::inventory::person_folder;
-use crate::revision::{certificates_digest, expected_text, stamp_text};
 use kms_text::stamp::{self, Sections, Stamp};
 use std::time::UNIX_EPOCH;
 
@@ -22,13 +21,11 @@ impl Writer<'_> {
             .zip(topology.nodes()?)
             .filter(|(_, node)| node.pod.is_none())
         {
-            let folder = out.join(&node.region).join(format!("node-{}", node.id));
-            let stamp = Stamp::read(&folder).map_or_else(Stamp::generate, Ok)?;
+            let name = format!("{}/node-{}", node.region, node.id);
+            let stamp = Stamp::read(&out.join(&name)).map_or_else(Stamp::generate, Ok)?;
             entry.digests = Some(stamp.digests(&Sections::parse(&self.config_of(&node, &[])?)?));
-            stamps.push((folder, stamp));
+            stamps.push((name, stamp));
         }
-
-        let certificates = Some(certificates_digest(topology, &out, &self.paths.authorities)?);
 
         // With the time, revisions also grow after the output folder was lost.
         expected.revision = record.expected.as_ref().map_or(0, |previous| previous.revision);
@@ -37,21 +34,27 @@ impl Writer<'_> {
                 .elapsed()?
                 .as_secs()
                 .max(expected.revision.saturating_add(1));
-        } else if record.certificates != certificates {
-            expected.revision = expected.revision.saturating_add(1);
         }
 
-        for (folder, mut stamp) in stamps {
+        // Recording the files that the user has added or edited leaves the generated ones up to date.
+        let is_up_to_date = self.written.is_empty() && record.expected.as_ref() == Some(&expected);
+        for (name, mut stamp) in stamps {
             stamp.revision = expected.revision;
-            self.write_if_changed(&folder.join(stamp::FILE), &stamp_text(&stamp)?)?;
+            let text = record.stamp_files(&out, &name, &stamp)?;
+            self.write_if_changed(&out.join(name).join(stamp::FILE), &text)?;
+        }
+        if is_up_to_date {
+            self.written.clear();
         }
 
-        let text = expected_text(&expected)?;
+        let text = format!(
+            "# Written by `kmsctl setup`. Keep it beside kmsctl.toml: `kmsctl status` compares the nodes with it.\n{}",
+            toml::to_string(&expected)?
+        );
         for (role, name) in topology.people() {
             self.write_if_changed(&person_folder(&out, role, name).join(expected::FILE), &text)?;
         }
 
-        record.certificates = certificates;
         record.topology = topology.sections.clone();
         record.expected = Some(expected);
         record.write(&out)

@@ -43,6 +43,13 @@ async fn apply_and_status_follow_a_change_until_it_is_in_force() -> anyhow::Resu
     site.run("cp -Rp prod/operators/bob bob").await?;
     site.run("cp -Rp prod old").await?;
 
+    // New certificates do not outdate the copy that Bob has.
+    site.run(&format!(
+        "rm prod/us-east-1/node-1/tls/raft-key.pem\n{SETUP}\n{INSTALL}"
+    ))
+    .await?;
+    expect_status(&site, "bob", None).await?;
+
     site.edit("backup = { folder = 'HERE/backups', required = true }")?;
     assert_eq!(site.differences().await?[0]["Action"], "Generate");
     site.run(SETUP).await?;

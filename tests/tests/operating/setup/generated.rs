@@ -185,42 +185,47 @@ async fn roles_and_approvals_withhold_caller_certificates() -> anyhow::Result<()
     Ok(())
 }
 
-/// Returns the revision in a node's stamp, after checking that an operator expects the same.
-fn revision(folder: &Path) -> anyhow::Result<i64> {
-    let read = |file: &str| {
-        let table: toml::Table = fs::read_to_string(folder.join("out").join(file))?.parse()?;
-        anyhow::Ok(table["revision"].as_integer().unwrap())
-    };
-    let revision = read("eu-west-1/node-1/stamp.toml")?;
-    assert_eq!(read("operators/alice/expected.toml")?, revision);
-    Ok(revision)
+/// Returns a member of a TOML file in the output folder.
+fn member(folder: &Path, file: &str, name: &str) -> anyhow::Result<toml::Value> {
+    let table: toml::Table = fs::read_to_string(folder.join("out").join(file))?.parse()?;
+    Ok(table[name].clone())
 }
 
+/// Status would take a higher revision for a sign that everyone's `expected.toml` is outdated.
 #[tokio::test]
-async fn each_change_of_certificates_raises_the_revision_by_one() -> anyhow::Result<()> {
+async fn changed_files_get_a_new_version_and_keep_the_revision() -> anyhow::Result<()> {
     const SETUP: &str = "kmsctl setup plan.toml --out out";
+    const STAMP: &str = "us-east-1/node-1/stamp.toml";
     let mut scratch = Scratch::new("setup-revision")?;
     let folder = scratch.path();
     set_up(folder, "").await?;
+    let revision = member(folder, "operators/alice/expected.toml", "revision")?;
+    let mut versions = vec![member(folder, STAMP, "version")?];
 
+    let node = "out/us-east-1/node-1";
     let revoke = "kmsctl certificates revoke plan.toml --out out --offline --yes";
-    for (script, raise) in [
-        (SETUP, 0),
-        (&format!("rm out/us-east-1/node-1/tls/raft-key.pem\n{SETUP}"), 1),
-        (&format!("{revoke} us-east-1/node-1"), 1),
-        (SETUP, 1),
-        (&format!("{revoke} --keep-access-keys bob"), 1),
-        (SETUP, 1),
-        (SETUP, 0),
-        // A folder without a digest is no newer for being written again.
+    for (script, is_new) in [
+        (SETUP, false),
+        (&format!("rm {node}/tls/raft-key.pem\n{SETUP}"), true),
         (
-            &format!("sed -i '/^certificates =/d' out/generated.toml\n{SETUP}"),
-            0,
+            &format!("rm out/operators/bob/operator{{,-key}}.pem\n{SETUP}"),
+            false,
         ),
+        (&format!("{revoke} us-east-1/node-1"), true),
+        (SETUP, true),
+        (&format!("echo 1234 > {node}/pin\n{SETUP}"), true),
+        (&format!("rm {node}/pin\n{SETUP}"), true),
+        (&format!("rm {node}/root.key\n{SETUP}"), false),
     ] {
-        let before = revision(folder)?;
         shell(folder, script).await?;
-        assert_eq!(revision(folder)?, before + raise, "{script}");
+        let version = member(folder, STAMP, "version")?;
+        if is_new {
+            assert!(!versions.contains(&version), "{script}");
+        } else {
+            assert_eq!(versions.last(), Some(&version), "{script}");
+        }
+        versions.push(version);
+        assert_eq!(member(folder, STAMP, "revision")?, revision, "{script}");
     }
     scratch.passed();
     Ok(())

@@ -127,7 +127,7 @@ impl Renew {
         }
 
         if let Some(out) = &self.out
-            && let Err(error) = run.signer.update_revision(out)
+            && let Err(error) = run.signer.update_stamps(out)
         {
             run.errors.push(format!("{error:#}"));
         }
