@@ -8,21 +8,36 @@ mod profiles;
 pub use environment::aws_credentials_from_environment;
 pub use profiles::aws_profile_in_heading;
 
-use crate::{Error, Result};
+use crate::{Error, Result, locked};
 use aws_credential_types::Credentials;
 use kms_text::secret_file;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+/// The files whose `role_arn` has been logged. Only the configuration names such files, which limits their number.
+static WARNED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Reads an access key from a private file in the format of `~/.aws/credentials`. Without a `profile`, it uses
 /// the only one, or `default`.
 ///
 /// # Errors
-/// If the file cannot be read, is open to other users, or has no such key, or if the profile names a role.
+/// If the file cannot be read, is open to other users, or has no such key.
 pub fn read_aws_credentials(path: &Path, profile: Option<&str>) -> Result<Credentials> {
     let text = secret_file::read_private_text("credentials file", path)
         .map_err(|error| Error::File(error.to_string()))?;
-    parse(&text, profile)
-        .map_err(|problem| Error::File(format!("credentials file {} {problem}", path.display())))
+    let (credentials, has_role) = parse(&text, profile)
+        .map_err(|problem| Error::File(format!("credentials file {} {problem}", path.display())))?;
+
+    // A node first reads the file before its log is open, and then for every call.
+    if has_role && tracing::enabled!(tracing::Level::WARN) && locked(&WARNED).insert(path.to_owned()) {
+        tracing::warn!(
+            file = %path.display(),
+            "the profile's role_arn is ignored, so the node acts as the access key's user. Remove that setting, or \
+             let another program write the role's temporary credentials to the file"
+        );
+    }
+    Ok(credentials)
 }
 
 /// A setting in a node's credentials file.
@@ -68,8 +83,8 @@ fn first_word(value: &str) -> &str {
     word.trim_matches(['"', '\''])
 }
 
-/// Finds a profile's access key in the text of a file.
-fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
+/// Finds a profile's access key in the text of a file, and whether the profile also names a role.
+fn parse(text: &str, profile: Option<&str>) -> Result<(Credentials, bool), String> {
     let settings = settings(text);
     let first = settings.first().map(|setting| setting.profile);
     let only = first.filter(|first| settings.iter().all(|setting| setting.profile == *first));
@@ -80,21 +95,14 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
             .map(first_word)
             .find(|word| !word.is_empty())
     };
-    // The AWS CLI would use the key only to assume the role, which is another identity.
-    if find("role_arn").is_some() {
-        return Err(format!(
-            "has role_arn in the profile {profile:?}, but no role is assumed here. Remove that setting to act as the \
-             access key's user, or let another program write the role's temporary credentials to the file"
-        ));
-    }
-
     let require = |name| find(name).ok_or_else(|| format!("has no {name} in the profile {profile:?}"));
 
-    Ok(Credentials::from_keys(
+    let credentials = Credentials::from_keys(
         require("aws_access_key_id")?,
         require("aws_secret_access_key")?,
         find("aws_session_token").map(str::to_owned),
-    ))
+    );
+    Ok((credentials, find("role_arn").is_some()))
 }
 
 #[cfg(test)]
@@ -121,7 +129,7 @@ mod tests {
                 Some("b"),
             ),
         ] {
-            let found = parse(text, profile).unwrap();
+            let (found, _) = parse(text, profile).unwrap();
             let found = (
                 found.access_key_id(),
                 found.secret_access_key(),
@@ -132,10 +140,10 @@ mod tests {
     }
 
     #[test]
-    fn key_beside_a_role_is_not_used() {
+    fn key_beside_a_role_is_used_and_the_role_noticed() {
         let text = "[profile 'a b']\naws_access_key_id = ID\naws_secret_access_key = secret\nrole_arn = arn:aws:iam::1:role/r";
-        let error = parse(text, Some("a b")).unwrap_err();
-        assert!(error.starts_with("has role_arn"), "{error}");
+        let (found, has_role) = parse(text, Some("a b")).unwrap();
+        assert_eq!((found.access_key_id(), has_role), ("ID", true));
     }
 
     #[test]

@@ -7,6 +7,8 @@ use kms_harness::seals::{
 };
 use kms_harness::softhsm::SoftHsm;
 use kms_harness::summary::figure;
+use kms_harness::test_cluster::TestCluster;
+use std::fs;
 
 /// A region that has exactly one seal.
 struct Migration<'a> {
@@ -116,6 +118,31 @@ async fn regions_that_seal_each_other_come_back_with_shares() -> anyhow::Result<
     for witness in witnesses {
         witness.check(&cluster).await?;
     }
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn role_in_the_credentials_is_ignored_with_one_warning() -> anyhow::Result<()> {
+    let cluster = TestCluster::start("seal-role", &[REGION, OTHER_REGION], 1).await?;
+    let witness = Witness::create(&cluster, REGION).await?;
+    Box::pin(add_kms(&cluster, REGION, "peer", OTHER_REGION)).await?;
+    remove(&cluster, REGION, "file")?;
+
+    let node = &cluster.nodes_of(REGION)[0];
+    cluster.kill(node)?;
+    let file = cluster.folder().join("seal-credentials");
+    fs::write(
+        &file,
+        fs::read_to_string(&file)? + "role_arn = arn:aws:iam::111122223333:role/seal\n",
+    )?;
+    cluster.start(node)?;
+    witness.check(&cluster).await?;
+    seal(&cluster, REGION, &["test"])?;
+
+    let log = fs::read_to_string(cluster.node(node).log())?;
+    assert_eq!(log.matches("role_arn is ignored").count(), 1, "{log}");
     cluster.passed();
     Ok(())
 }
