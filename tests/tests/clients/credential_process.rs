@@ -2,7 +2,9 @@
 
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::cluster::{ACCOUNT, Endpoint};
+use kms_harness::files::write_private;
 use kms_harness::programs;
+use kms_harness::summary::skipped;
 use kms_harness::test_cluster::TestCluster;
 use serde_json::{Value, json};
 use std::fs;
@@ -152,6 +154,35 @@ async fn kmsctl_runs_and_renews_a_credential_process() -> anyhow::Result<()> {
             "{cause}: {error}"
         );
     }
+    cluster.passed();
+    Ok(())
+}
+
+/// Containers often run a program like this.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn user_without_a_home_needs_no_default_file() -> anyhow::Result<()> {
+    const AS_UNKNOWN_USER: &str = "unshare --user --map-user=54321 env -u HOME";
+    let cluster = TestCluster::start("no-home", &[REGION], 1).await?;
+    if programs::shell(cluster.folder(), &format!("{AS_UNKNOWN_USER} true"))
+        .await
+        .is_err()
+    {
+        skipped("a user without a home", "user namespaces are not available");
+        cluster.passed();
+        return Ok(());
+    }
+
+    let key = cluster.create_administrator(ACCOUNT).await?;
+    let home = Home::create(&cluster, &cluster.address(&cluster.nodes()[0], Endpoint::Http))?;
+    let (id, secret) = (key.access_key_id, key.secret_access_key);
+    let profile = format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n");
+    write_private(&home.folder.join("credentials"), profile.as_bytes())?;
+
+    let script = format!(
+        "{AS_UNKNOWN_USER} AWS_SHARED_CREDENTIALS_FILE=credentials kmsctl --config kmsctl.toml -c {REGION} keys list"
+    );
+    programs::shell(&home.folder, &script).await?;
     cluster.passed();
     Ok(())
 }

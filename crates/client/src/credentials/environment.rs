@@ -145,9 +145,13 @@ fn filled(name: &str) -> Option<String> {
     variable(name).filter(|value| !value.is_empty())
 }
 
-/// Returns the path in a variable, or else that of the file in `~/.aws`.
+/// Returns the path in a variable, or else that of the file in `~/.aws`. It starts with `~` only if the user has no
+/// home folder, and so no such file.
 fn file_path(variable_name: &str, file_name: &str) -> Result<PathBuf> {
-    let path = variable(variable_name).unwrap_or_else(|| format!("~/.aws/{file_name}"));
+    let Some(path) = variable(variable_name) else {
+        let home = std::env::home_dir().unwrap_or_else(|| "~".into());
+        return Ok(home.join(".aws").join(file_name));
+    };
     match path.strip_prefix("~/").zip(std::env::home_dir()) {
         Some((rest, home)) if !rest.contains('$') => Ok(home.join(rest.trim_start_matches('/'))),
         // The AWS CLI expands these, and might find a role in the file.
@@ -160,7 +164,7 @@ fn file_path(variable_name: &str, file_name: &str) -> Result<PathBuf> {
 
 /// Reads a file. As in the AWS CLI, anything but a regular file counts as empty.
 fn read(path: &Path) -> Result<ProfilesFile> {
-    if !path.is_file() {
+    if path.starts_with("~") || !path.is_file() {
         return Ok(ProfilesFile::default());
     }
     kms_text::read(path)
