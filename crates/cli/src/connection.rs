@@ -21,6 +21,7 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kms_client::Credentials;
 use kms_proto::admin::v1::CreateBackupRequest;
 use kms_proto::admin_access::CAUSE_IN_PROGRESS;
 use kms_setup::signer::TemporaryOperator;
@@ -132,17 +133,18 @@ impl Connection {
         Self::with_tls(context, urls, &tls, &files, timeout, None)
     }
 
-    /// Like [`Self::new`], for the AWS API at `url` and the access key in the environment.
+    /// Like [`Self::new`], for the AWS API at `url`. Without `credentials`, it uses those of the environment.
     pub(crate) fn signed(
         name: &str,
         context: &Context,
         url: &str,
+        credentials: Option<Credentials>,
         timeout: Duration,
         invocation_id: Option<String>,
     ) -> Result<Self, Failure> {
         let node = Node {
             url: url.to_owned(),
-            channel: signed::SignedClient::channel(name, context, url, timeout)?.into(),
+            channel: signed::SignedClient::channel(name, context, url, credentials, timeout)?.into(),
             endpoint: Endpoint::from_shared(url.to_owned())
                 .map_err(|error| Failure::Usage(format!("{url}: {error}")))?,
             server_ca: context.http_server_ca.clone().unwrap_or_default(),

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kms_client::Credentials;
 use tonic::metadata::AsciiMetadataValue;
 
 use crate::config::{self, Config, Context};
@@ -32,6 +33,8 @@ pub(crate) struct Session {
     options: Options,
     config_path: PathBuf,
     config: Config,
+    /// The access key to use instead of the one in the environment.
+    credentials: Option<Credentials>,
 }
 
 impl Session {
@@ -46,6 +49,7 @@ impl Session {
             options,
             config_path,
             config,
+            credentials: None,
         })
     }
 
@@ -54,6 +58,21 @@ impl Session {
         let mut session = self.clone();
         session.options.approvals.push(approval);
         session
+    }
+
+    /// Returns a copy that signs with `credentials`, and never renews them.
+    pub(crate) fn with_credentials(&self, credentials: Credentials) -> Self {
+        let mut session = self.clone();
+        session.credentials = Some(credentials);
+        session
+    }
+
+    /// Whether [`Self::kms`] needs an access key, because the context has no caller certificate.
+    pub(crate) fn uses_access_key(&self) -> bool {
+        self.context().is_ok_and(|(_, context)| {
+            (context.certificate.is_none() || context.key.is_none())
+                && (context.http_endpoint.is_some() || self.has_endpoint())
+        })
     }
 
     /// Returns a copy that selects the context called `name`, and only its node at `endpoint` if that is given.
@@ -238,7 +257,8 @@ impl Session {
         let (Some(certificate), Some(key)) = (&context.certificate, &context.key) else {
             if let Some(url) = endpoint.or(context.http_endpoint.as_ref()) {
                 let timeout = self.options.timeout.unwrap_or(TIMEOUT);
-                return Connection::signed(name, context, url, timeout, self.options.invocation_id.clone());
+                let id = self.options.invocation_id.clone();
+                return Connection::signed(name, context, url, self.credentials.clone(), timeout, id);
             }
             return Err(Failure::Usage(format!(
                 "context {name} has no caller certificate, which this command needs: set certificate and key \

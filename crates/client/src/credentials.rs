@@ -5,7 +5,8 @@ mod environment;
 mod process;
 mod profiles;
 
-pub use environment::aws_credentials_from_environment;
+pub use environment::{aws_credentials_from_environment, aws_credentials_unattended};
+pub use process::aws_credentials_are_due;
 pub use profiles::aws_profile_in_heading;
 
 use crate::{Error, Result, locked};

@@ -2,6 +2,7 @@
 //! itself, and this module connects it to programs and to Concord.
 
 mod client;
+mod credentials;
 mod keys;
 mod serve;
 

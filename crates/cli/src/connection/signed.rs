@@ -44,6 +44,8 @@ pub(super) struct SignedClient {
     url: Uri,
     region: String,
     credentials: Credentials,
+    /// Whether the credentials come from the environment, and expire.
+    renews_credentials: bool,
     timeout: Duration,
 }
 
@@ -52,9 +54,11 @@ impl SignedClient {
         name: &str,
         context: &Context,
         url: &str,
+        given: Option<Credentials>,
         timeout: Duration,
     ) -> Result<Channel, Failure> {
-        let credentials = aws_credentials_from_environment().map_err(|error| {
+        let is_given = given.is_some();
+        let credentials = given.map_or_else(aws_credentials_from_environment, Ok).map_err(|error| {
             Failure::Usage(format!(
                 "context {name} has no caller certificate, so this command needs an access key: set AWS_PROFILE, or \
                  AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY ({error})"
@@ -73,6 +77,7 @@ impl SignedClient {
             client: Client::with_pool(endpoint.into(), POOL_LIMITS),
             url,
             region: context.region.as_deref().unwrap_or(name).to_owned(),
+            renews_credentials: !is_given && credentials.expiry().is_some(),
             credentials,
             timeout,
         });
@@ -152,10 +157,10 @@ impl SignedClient {
 
     async fn post(&self, service: &str, headers: &[(&str, &str)], body: String) -> Result<Bytes, Status> {
         // A long command can outlast the credentials of a credential_process.
-        let credentials = match self.credentials.expiry() {
-            Some(_) => aws_credentials_from_environment()
-                .map_err(|error| Status::invalid_argument(error.to_string()))?,
-            None => self.credentials.clone(),
+        let credentials = if self.renews_credentials {
+            aws_credentials_from_environment().map_err(|error| Status::invalid_argument(error.to_string()))?
+        } else {
+            self.credentials.clone()
         };
 
         let request = signed_post(

@@ -4,12 +4,13 @@
 //! The sources are tried in the order of the AWS CLI. One that only the AWS CLI can use is an error, because any later
 //! source would be another identity. `tests/interop/profile_choice.py` compares the result with botocore's.
 
-use super::process;
+use super::process::{self, Unattended};
 use super::profiles::{Profile, ProfilesFile};
 use crate::{Error, Result};
 use aws_credential_types::Credentials;
 use kms_text::{secret_file, shell_word};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// The settings of roles and of single sign-on, which take precedence over every access key in a file.
@@ -31,12 +32,25 @@ const KEY_ID: &str = "aws_access_key_id";
 /// # Errors
 /// If the variables are incomplete, the profile is unusable or needs the AWS CLI, or its program fails.
 pub fn aws_credentials_from_environment() -> Result<Credentials> {
+    find_credentials(None)
+}
+
+/// Like [`aws_credentials_from_environment`], for a process without a user. A `credential_process` cannot prompt, and
+/// is killed after `limit`. If its last credentials `were_rejected`, it runs again even though they have not expired.
+///
+/// # Errors
+/// As [`aws_credentials_from_environment`].
+pub fn aws_credentials_unattended(limit: Duration, were_rejected: bool) -> Result<Credentials> {
+    find_credentials(Some(Unattended { limit, were_rejected }))
+}
+
+fn find_credentials(unattended: Option<Unattended>) -> Result<Credentials> {
     match (filled("AWS_ACCESS_KEY_ID"), filled("AWS_SECRET_ACCESS_KEY")) {
         (Some(id), Some(secret)) => {
             let token = filled("AWS_SECURITY_TOKEN").or_else(|| filled("AWS_SESSION_TOKEN"));
             Ok(Credentials::from_keys(id, secret, token))
         }
-        (None, None) => from_profile(&profile_name()?),
+        (None, None) => from_profile(&profile_name()?, unattended),
         _ => Err(Error::Invalid(
             "set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither".to_owned(),
         )),
@@ -53,7 +67,7 @@ fn profile_name() -> Result<String> {
     }
 }
 
-fn from_profile(profile: &str) -> Result<Credentials> {
+fn from_profile(profile: &str, unattended: Option<Unattended>) -> Result<Credentials> {
     if filled("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() {
         return Err(Error::Invalid(
             "AWS_WEB_IDENTITY_TOKEN_FILE selects a role, which needs the AWS CLI. Unset it, or run \
@@ -82,7 +96,7 @@ fn from_profile(profile: &str) -> Result<Credentials> {
     refuse_any_of(&["login_session"])?;
     if let Some(command) = find("credential_process") {
         // The shell would take each continued line for another command.
-        return process::credentials(&command.replace('\n', " ")).map_err(|problem| {
+        return process::credentials(&command.replace('\n', " "), unattended).map_err(|problem| {
             Error::File(format!(
                 "the credential_process of the profile {profile:?} {problem}"
             ))

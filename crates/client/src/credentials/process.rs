@@ -5,15 +5,19 @@
 use crate::locked;
 use aws_credential_types::Credentials;
 use kms_text::secret_file::read_secret;
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use std::io::IsTerminal;
-use std::process::{Command, Stdio};
-use std::sync::Mutex;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, SystemTime};
 use zeroize::Zeroizing;
 
 /// How long before their expiry credentials are renewed, so that they outlast the call that they sign.
 const RENEW_BEFORE: Duration = Duration::from_secs(60);
+
+const SHELL: &str = "/bin/sh";
 
 /// The latest command and its credentials. The program may be slow, or ask its user to sign in.
 static LATEST: Mutex<Option<(String, Credentials)>> = Mutex::new(None);
@@ -29,17 +33,34 @@ struct Output {
     expiration: Option<String>,
 }
 
+/// How to run the program for a process that has no user.
+#[derive(Clone, Copy)]
+pub(super) struct Unattended {
+    pub(super) limit: Duration,
+    pub(super) were_rejected: bool,
+}
+
+/// Whether credentials expire so soon that they should be renewed.
+pub fn aws_credentials_are_due(credentials: &Credentials) -> bool {
+    !is_valid_at(credentials, SystemTime::now() + RENEW_BEFORE)
+}
+
 /// Returns the credentials of `command`, or a phrase that says what the program has done wrong.
-pub(super) fn credentials(command: &str) -> Result<Credentials, String> {
+pub(super) fn credentials(command: &str, unattended: Option<Unattended>) -> Result<Credentials, String> {
     let mut latest = locked(&LATEST);
     if let Some((known, credentials)) = &*latest
         && known == command
-        && is_valid_at(credentials, SystemTime::now() + RENEW_BEFORE)
+        && !aws_credentials_are_due(credentials)
+        && !unattended.is_some_and(|run| run.were_rejected)
     {
         return Ok(credentials.clone());
     }
 
-    let credentials = parse(&run(command)?)?;
+    let output = match unattended {
+        Some(run) => run_within(command, run.limit)?,
+        None => run(command)?,
+    };
+    let credentials = parse(&output)?;
     if !is_valid_at(&credentials, SystemTime::now()) {
         return Err("returned credentials that have expired; sign in again".to_owned());
     }
@@ -60,13 +81,36 @@ fn run(command: &str) -> Result<Zeroizing<Vec<u8>>, String> {
     } else {
         Stdio::null()
     };
-    let mut child = Command::new("/bin/sh")
-        .args(["-c", command])
-        .stdin(input)
-        .stdout(Stdio::piped())
-        .spawn()
-        .map_err(|error| format!("cannot start: {error}"))?;
+    output_of(start(command, Command::new(SHELL).stdin(input))?)
+}
 
+/// Like [`run`], but kills the program and its children after `limit`.
+fn run_within(command: &str, limit: Duration) -> Result<Zeroizing<Vec<u8>>, String> {
+    let child = start(command, Command::new(SHELL).stdin(Stdio::null()).process_group(0))?;
+    let group = Pid::from_child(&child);
+
+    let (sender, receiver) = mpsc::channel();
+    let reader = std::thread::Builder::new().spawn(move || drop(sender.send(output_of(child))));
+    let finished = reader
+        .map_err(|error| format!("cannot be awaited: {error}"))
+        .and_then(|_| {
+            receiver
+                .recv_timeout(limit)
+                .map_err(|_| format!("was killed after {limit:?}"))
+        });
+    if finished.is_err() {
+        // This fails only if the program has just ended.
+        let _ = kill_process_group(group, Signal::KILL);
+    }
+    finished?
+}
+
+fn start(command: &str, shell: &mut Command) -> Result<Child, String> {
+    let child = shell.args(["-c", command]).stdout(Stdio::piped()).spawn();
+    child.map_err(|error| format!("cannot start: {error}"))
+}
+
+fn output_of(mut child: Child) -> Result<Zeroizing<Vec<u8>>, String> {
     // Reading closes the pipe, which also ends a program that prints too much.
     let output = child.stdout.take().map(read_secret).transpose();
     let status = child

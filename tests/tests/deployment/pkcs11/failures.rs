@@ -2,14 +2,16 @@
 //! gone.
 
 use super::HOME;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{SETTLED, iam};
 use kms_harness::cluster::{Cluster, Endpoint};
 use kms_harness::pkcs11::{Host, P11Kit, Program, create_signer, set_signing, start_region};
 use kms_harness::wait::until;
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::json;
+use std::fs;
 use tokio::sync::Mutex;
 
 /// Repeats a command until it succeeds.
@@ -243,6 +245,55 @@ async fn credentials_are_replaced_without_a_failed_signature() -> anyhow::Result
     ensure!(host.read("runs")? == "\n", "a fresh session was renewed");
 
     program.finish().await?;
+    host.passed();
+    cluster.passed();
+    Ok(())
+}
+
+/// While the file `stuck` exists, each run of the program lasts for as long as the token does.
+const UNRELIABLE_PROCESS: &str = "[default]\ncredential_process = \
+    if [ -e stuck ]; then echo $$ > stuck; tail -f --pid=$PPID /dev/null; fi; cat session.json\n";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn token_outlasts_the_faults_of_a_credential_process() -> anyhow::Result<()> {
+    let Some(p11_kit) = P11Kit::of_system() else {
+        return Ok(());
+    };
+    let cluster = start_region("pkcs11-process", 1).await?;
+    let mut host = Host::with_user(&cluster, p11_kit).await?;
+    host.create_key("signer", "ECC_NIST_P256").await?;
+    host.write("etc/credentials", UNRELIABLE_PROCESS)?;
+    offer_session(&cluster, &host, "first", 3_600).await?;
+    host.write("stuck", "")?;
+    let mut token = host.serve_socket("--key alias/signer --timeout 2s").await?;
+    let mut program = Program::start(&host)?;
+
+    // The stuck run never ends by itself.
+    program.expect("sign signer", "CKR_FUNCTION_FAILED", "").await?;
+    ensure!(
+        host.read("token.log")?
+            .contains("credential_process has not finished")
+    );
+    fs::remove_file(host.path("stuck"))?;
+    until_verified(&mut program, "sign signer").await?;
+
+    // Rejected credentials are replaced long before they expire.
+    offer_session(&cluster, &host, "second", 59).await?;
+    set_signing(&cluster, "first", "Deny")?;
+    program.expect("sign signer", "verified", "").await?;
+
+    // In its last minute, the session outlasts a renewal that fails, and one that is stuck.
+    fs::remove_file(host.path("session.json"))?;
+    program.expect("sign signer", "verified", "").await?;
+    ensure!(host.read("token.log")?.contains("cannot renew the credentials"));
+    host.write("stuck", "")?;
+    program.expect("sign signer", "verified", "").await?;
+
+    ensure!(!host.read("stuck")?.is_empty(), "the program is not stuck");
+    let id = token.id().context("the token has ended")?;
+    kill(Pid::from_raw(id.try_into()?), Signal::SIGTERM)?;
+    ensure!(tokio::time::timeout(SETTLED, token.wait()).await??.success());
     host.passed();
     cluster.passed();
     Ok(())

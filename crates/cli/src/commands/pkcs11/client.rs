@@ -9,21 +9,26 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use kms_client::{Credentials, aws_credentials_are_due};
 use kms_proto::kms::v1::GetPublicKeyRequest;
 use tokio::time::Instant;
 
+use super::credentials::CredentialSource;
 use super::log;
 use crate::connection::{Responder, Rpc};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
-use crate::session::Session;
+use crate::session::{Session, TIMEOUT};
 
 /// How often to check whether a preferred node has returned, while calls go to another.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
 
 pub(super) struct Client {
     session: Session,
+    credentials: Rc<CredentialSource>,
     responder: RefCell<Option<Rc<Responder>>>,
+    /// The access key with which the responder's connection signs.
+    responder_credentials: RefCell<Option<Credentials>>,
     /// The node that the log last named in place of the first choice.
     logged_detour: RefCell<Option<String>>,
     next_probe: Cell<Instant>,
@@ -32,8 +37,10 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(session: Session) -> Rc<Self> {
         Rc::new(Self {
+            credentials: CredentialSource::new(session.options().timeout.unwrap_or(TIMEOUT)),
             session,
             responder: RefCell::default(),
+            responder_credentials: RefCell::default(),
             logged_detour: RefCell::default(),
             next_probe: Cell::new(Instant::now()),
         })
@@ -46,28 +53,56 @@ impl Client {
         request: Q,
     ) -> Result<Q::Response, Failure> {
         let last = self.responder.borrow().clone();
-        if let Some(last) = last {
+        if let Some(last) = last.filter(|_| !self.responder_credentials_are_due()) {
             if !last.is_first_choice {
                 self.probe(key);
             }
             match last.connection.call(request.clone()).await {
-                Err(failure) if may_be_stale(&failure) => drop(self.responder.take()),
+                Err(failure) if may_be_stale(&failure) => {
+                    self.responder.take();
+                    self.note_rejection(&failure);
+                }
                 result => return result,
             }
         }
-        self.call_anew(request).await
+        Box::pin(self.call_anew(request)).await
     }
 
     async fn call_anew<Q: Rpc>(&self, request: Q) -> Result<Q::Response, Failure> {
-        let (result, responder) = self.session.kms()?.call_for_responder(request).await;
+        let (connection, credentials) = if self.session.uses_access_key() {
+            let credentials = self.credentials.read().await?;
+            (
+                self.session.with_credentials(credentials.clone()).kms()?,
+                Some(credentials),
+            )
+        } else {
+            (self.session.kms()?, None)
+        };
 
-        // Rejected credentials are not kept, so that the next call reads them again.
-        if let Some(responder) = responder
-            && !result.as_ref().is_err_and(may_be_stale)
-        {
-            self.keep(responder);
+        let (result, responder) = connection.call_for_responder(request).await;
+        match (&result, responder) {
+            (Err(failure), _) if may_be_stale(failure) => self.note_rejection(failure),
+            (_, Some(responder)) => {
+                self.responder_credentials.replace(credentials);
+                self.keep(responder);
+            }
+            (_, None) => {}
         }
         result
+    }
+
+    fn responder_credentials_are_due(&self) -> bool {
+        self.responder_credentials
+            .borrow()
+            .as_ref()
+            .is_some_and(aws_credentials_are_due)
+    }
+
+    /// Has the credentials replaced if Concord has rejected them.
+    fn note_rejection(&self, failure: &Failure) {
+        if failure.exit_code() == ExitCode::Denied {
+            self.credentials.reject();
+        }
     }
 
     fn keep(&self, responder: Responder) {
