@@ -6,7 +6,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use kms_client::aws_profile_in_heading;
 use zeroize::Zeroizing;
 
 use crate::failure::Failure;
@@ -57,21 +56,6 @@ impl Kind {
             _ => profile.0.clone(),
         }
     }
-
-    /// Returns whether `line` is a heading of the profile, in any spelling. A second one would hide its settings.
-    fn is_heading(self, line: &str, profile: &ProfileName) -> bool {
-        let Some((inside, _)) = line
-            .trim()
-            .strip_prefix('[')
-            .and_then(|rest| rest.split_once(']'))
-        else {
-            return false;
-        };
-        match self {
-            Self::Credentials => inside.trim() == profile.0,
-            Self::Configuration => aws_profile_in_heading(inside.trim()).as_ref() == Some(&profile.0),
-        }
-    }
 }
 
 /// Formats a profile as an INI section.
@@ -97,15 +81,24 @@ pub(crate) struct ProfilesFile {
 }
 
 impl ProfilesFile {
-    /// Reads the file if it exists. Fails if it already has the profile, or if `path` is `-`.
+    /// Reads the file if it exists. Fails if it is malformed or already has the profile, or if `path` is `-`.
     pub(crate) fn open(path: &Path, kind: Kind, profile: ProfileName) -> Result<Self, Failure> {
         if payload::is_standard(path) {
             let message = "cannot add a profile to standard output: give a file name".to_owned();
             return Err(Failure::Usage(message));
         }
         let existing = Zeroizing::new(read(path)?);
-        let heading = kind.heading(&profile);
-        if existing.lines().any(|line| kind.is_heading(line, &profile)) {
+        let parsed = kms_client::ProfilesFile::parse(&existing).map_err(|problem| {
+            Failure::Usage(format!("cannot add a profile to {}: {problem}", path.display()))
+        })?;
+
+        // A second heading of the profile would hide the settings of the first.
+        let has_profile = match kind {
+            Kind::Credentials => parsed.has_credentials_of(&profile.0),
+            Kind::Configuration => parsed.has_configuration_of(&profile.0),
+        };
+        if has_profile {
+            let heading = kind.heading(&profile);
             return Err(Failure::Usage(format!(
                 "{} already has a profile [{heading}]: choose another name with --profile",
                 path.display()
@@ -204,7 +197,7 @@ aws_secret_access_key = second+secret
         let path = folder.path().join("profiles");
         for (kind, text) in [
             (Kind::Credentials, "[p]\n"),
-            (Kind::Credentials, "x = 1\n [ p ] # mine\n"),
+            (Kind::Credentials, "[other]\n [p] # mine\n"),
             (Kind::Configuration, "[profile  p]\n"),
             (Kind::Configuration, "[profile \"p\"]\n"),
         ] {
@@ -212,6 +205,20 @@ aws_secret_access_key = second+secret
             let refused = ProfilesFile::open(&path, kind, profile("p")).err().unwrap();
             assert_eq!(refused.exit_code(), ExitCode::Usage);
             assert!(ProfilesFile::open(&path, kind, profile("pp")).is_ok());
+        }
+    }
+
+    #[test]
+    fn file_is_read_as_the_aws_cli_reads_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("credentials");
+        for (text, can_add) in [
+            ("[other]\nnote = continued\n  [p]\n", true),
+            ("no_heading = 1\n", false),
+        ] {
+            fs::write(&path, text).unwrap();
+            let opened = ProfilesFile::open(&path, Kind::Credentials, profile("p"));
+            assert_eq!(opened.is_ok(), can_add, "{text}");
         }
     }
 

@@ -7,7 +7,7 @@ mod profiles;
 
 pub use environment::{aws_credentials_from_environment, aws_credentials_unattended};
 pub use process::aws_credentials_are_due;
-pub use profiles::aws_profile_in_heading;
+pub use profiles::ProfilesFile;
 
 use crate::{Error, Result, locked};
 use aws_credential_types::Credentials;

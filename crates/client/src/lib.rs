@@ -22,8 +22,8 @@ pub use authorities::Authorities;
 pub use aws_credential_types::Credentials;
 pub use client::{Client, PoolLimits, Response};
 pub use credentials::{
-    aws_credentials_are_due, aws_credentials_from_environment, aws_credentials_unattended,
-    aws_profile_in_heading, read_aws_credentials,
+    ProfilesFile, aws_credentials_are_due, aws_credentials_from_environment, aws_credentials_unattended,
+    read_aws_credentials,
 };
 pub use endpoint::Endpoint;
 pub use error::{Error, HttpError, Result};

@@ -10,7 +10,7 @@ const INHERITED: &str = "DEFAULT";
 
 /// The sections of one file, in its order.
 #[derive(Default)]
-pub(super) struct ProfilesFile(Vec<Section>);
+pub struct ProfilesFile(Vec<Section>);
 
 struct Section {
     heading: String,
@@ -67,8 +67,11 @@ impl<'a> Profile<'a> {
 }
 
 impl ProfilesFile {
-    /// Fails for a file that the AWS CLI rejects, with a phrase that names the line.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    /// Parses the text of either file.
+    ///
+    /// # Errors
+    /// If the AWS CLI rejects the file. The error is a phrase that names the line.
+    pub fn parse(text: &str) -> Result<Self, String> {
         let mut file = Self::default();
         // The indentation of the last setting. A line that is indented further continues its value.
         let mut setting_indent = None;
@@ -119,6 +122,16 @@ impl ProfilesFile {
         Ok(())
     }
 
+    /// Whether a credentials file has a section for the profile.
+    pub fn has_credentials_of(&self, profile: &str) -> bool {
+        self.0.iter().any(|section| section.heading == profile)
+    }
+
+    /// Whether a configuration file has a section for the profile, in any spelling.
+    pub fn has_configuration_of(&self, profile: &str) -> bool {
+        self.in_configuration(profile).own.is_some()
+    }
+
     /// Returns a profile of a credentials file, whose headings are the bare names.
     pub(super) fn in_credentials(&self, profile: &str) -> Profile<'_> {
         self.last_section(|heading| heading == profile && heading != INHERITED)
@@ -144,7 +157,7 @@ fn heading_in(line: &str) -> Option<&str> {
 }
 
 /// Returns the profile that a heading of `~/.aws/config` names, such as `profile "my team"` or `default`.
-pub fn aws_profile_in_heading(heading: &str) -> Option<String> {
+fn aws_profile_in_heading(heading: &str) -> Option<String> {
     if heading == "default" {
         return Some(heading.to_owned());
     }
