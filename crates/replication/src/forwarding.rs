@@ -1,6 +1,7 @@
 //! Forwards requests that arrive in one region but must run in another. AWS requests are passed on unchanged,
 //! and the target region authenticates them. KMIP changes name the client that this region has authenticated.
 
+use std::collections::VecDeque;
 use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
@@ -23,6 +24,9 @@ use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
 /// guaranteed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(4_500);
 
+/// The pause before the last endpoint gets a request again.
+const REPEAT_PAUSE: Duration = Duration::from_millis(50);
+
 /// The client that last forwarded a request, with the pinned identity and the endpoint that it was created for.
 pub(crate) type ForwardingClient = (Arc<PeerRegion>, String, ReplicationInternalClient<Channel>);
 
@@ -37,7 +41,8 @@ pub trait ForwardedRequestHandler: Send + Sync + 'static {
 
 impl Handle {
     /// Forwards a request to another region and returns the response. A failed call is retried at the
-    /// region's next endpoint if the request is `repeatable` or was never sent.
+    /// region's next endpoint if the request is `repeatable` or was never sent. While time remains, a
+    /// repeatable request whose response is lost or late is also repeated at the last endpoint.
     ///
     /// # Errors
     /// If the region is not paired with this one, is too old, or does not respond.
@@ -63,18 +68,18 @@ impl Handle {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
         };
-        let mut endpoints = shared.endpoints_of(peer);
+        let mut endpoints = VecDeque::from(shared.endpoints_of(peer));
         // An open connection may have broken unnoticed, so only a repeatable request uses it.
         let mut open = if repeatable {
             clients().get(region).cloned()
         } else {
             None
         };
-        open = open.filter(|(pinned, endpoint, _)| pinned == peer && endpoints.first() == Some(endpoint));
+        open = open.filter(|(pinned, endpoint, _)| pinned == peer && endpoints.front() == Some(endpoint));
         // If the open connection fails, its endpoint gets a last attempt with a new connection.
         endpoints.extend(open.iter().map(|(_, endpoint, _)| endpoint.clone()));
 
-        for endpoint in endpoints {
+        while let Some(endpoint) = endpoints.pop_front() {
             let connected = match open.take() {
                 Some((.., client)) => Ok(client),
                 None => client(peer, &endpoint, shared.dial.as_ref()),
@@ -97,10 +102,12 @@ impl Handle {
             }
 
             let timeout = attempt_timeout(deadline, repeatable);
-            let mut was_sent = true;
+            let (mut was_sent, mut was_refused) = (true, false);
             let call = async {
                 let outcome = client.hand_on(request.clone()).await;
                 was_sent = !outcome.as_ref().is_err_and(failed_to_connect);
+                // Only an error of the transport has a source.
+                was_refused = outcome.as_ref().is_err_and(|status| status.source().is_none());
                 outcome
             };
             match call_with_timeout(timeout, call).await {
@@ -115,6 +122,14 @@ impl Handle {
             let may_retry = repeatable || !was_sent;
             if !may_retry || tokio::time::Instant::now() >= deadline {
                 break;
+            }
+
+            // The peer may have made the change, and its response may hold the only copy of a secret.
+            let is_unanswered = was_sent && !was_refused;
+            if is_unanswered && endpoints.is_empty() && tokio::time::Instant::now() + REPEAT_PAUSE < deadline
+            {
+                tokio::time::sleep(REPEAT_PAUSE).await;
+                endpoints.push_back(endpoint);
             }
         }
         Err(last)
