@@ -1,6 +1,7 @@
 //! Runs the recipes of `docs/guides/kmip.md` with real clients. The scripts are in `interop/kmip_clients`.
 
 use super::{REGION, start};
+use anyhow::Context;
 use kms_harness::cluster::Cluster;
 use kms_harness::kmip::{add_client, port, script};
 use kms_harness::ports::PortBlock;
@@ -97,4 +98,21 @@ async fn barbican_stores_reads_and_deletes_secrets() -> anyhow::Result<()> {
 #[ignore = "long tier"]
 async fn ceph_gateway_stores_and_reads_an_encrypted_object() -> anyhow::Result<()> {
     run_recipe("ceph", &[PYTHON, "CONCORD_CEPH"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn openbao_unseals_itself_after_a_restart() -> anyhow::Result<()> {
+    if !has_tools("openbao", &[PYTHON, "CONCORD_OPENBAO"]) {
+        return Ok(());
+    }
+    let cluster = start("openbao", &[REGION], 1).await?;
+    let scripts = Scripts::new(&cluster, PYTHON)?;
+
+    let created = cluster.kmsctl(&["kmip", "create", "orders", "openbao"])?;
+    let id = created.split_whitespace().find(|word| word.starts_with("mrk-"));
+    let id = id.with_context(|| format!("no identifier in: {created}"))?;
+    scripts.run("openbao_calls.py", &[id.to_owned()]).await?;
+    cluster.passed();
+    Ok(())
 }
