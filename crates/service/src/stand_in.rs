@@ -16,7 +16,7 @@ use error_text::in_addressed_region;
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::Key;
-use kms_domain::state::LossStatus;
+use kms_domain::state::{Gap, LossStatus};
 use kms_domain::vocabulary::{KeyReference, RegionName};
 use kms_domain::{KmsError, Operation, Resolved, State};
 use kms_platform::errors::OperationError;
@@ -324,6 +324,26 @@ impl Service {
         } else {
             OperationError::Timeout(text)
         }
+    }
+
+    /// Returns "protected", or the reasons why the partners could not serve a key as this site does. `None` for a key
+    /// whose deletion is scheduled.
+    pub fn outage_protection(&self, state: &State, key: &Key) -> Option<String> {
+        if key.deletion.is_some() {
+            return None;
+        }
+
+        let partners = state.without_retired(&self.stand_in.regions);
+        let gaps: Vec<_> = if partners.iter().all(|partner| *partner == self.region) {
+            vec![Gap::StandIn.as_str()]
+        } else {
+            state.gaps_of(key, &partners).map(Gap::as_str).collect()
+        };
+        Some(if gaps.is_empty() {
+            "protected".to_owned()
+        } else {
+            format!("at risk: {}", gaps.join(", "))
+        })
     }
 
     /// Counts a call that is served for the `addressed` region. For a retired region that is normal, and must raise no alert.

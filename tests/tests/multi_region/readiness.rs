@@ -38,7 +38,8 @@ const fn coverage(code: CauseCode) -> Coverage {
         CauseCode::Grant => Doubted(Doubt::Gap(Gap::Grants)),
         CauseCode::Block => Doubted(Doubt::Blocks),
         CauseCode::GuestSession => Doubted(Doubt::GuestSessions),
-        CauseCode::KeyState | CauseCode::UnlinkedKey => Compared(Mismatch::Copies),
+        CauseCode::KeyState => Counted(Gap::UnusableReplica),
+        CauseCode::UnlinkedKey => Compared(Mismatch::Copies),
         CauseCode::SettingsDisputed => Compared(Mismatch::DisputedSettings),
         CauseCode::NotReplicated => Compared(Mismatch::InterruptedReplication),
     }

@@ -10,7 +10,7 @@ use crate::feature_level::PEER_ALIASES_LEVEL;
 use crate::model::iam::IamResource;
 use crate::model::key::{Key, KeyName};
 use crate::model::key_state::KeyState;
-use crate::vocabulary::{IamKind, KeyOrigin, RegionName};
+use crate::vocabulary::{IamKind, KeyOrigin, RegionName, Timestamp};
 use crate::{Row, State};
 use imbl::OrdMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,8 @@ impl Doubt {
 struct Copies {
     /// Each region with a copy, and whether it is known to have all of the key's aliases.
     has_aliases: BTreeMap<RegionName, bool>,
+    /// The partners that have reported a state in which their copy serves no call.
+    unusable: BTreeSet<RegionName>,
     has_regional_policy: bool,
     is_imported: bool,
 }
@@ -75,7 +77,13 @@ impl Copies {
                 .all(|row| state.has_same_alias(region, row))
         };
         let holders = copy.replicas.keys().chain([&copy.epoch.region]);
+        let is_unusable = |region: &&RegionName| {
+            state.peer_key(region, &key.name).is_some_and(|copy| {
+                !copy.enabled || copy.deletion.is_some() || copy.usable_until == Some(Timestamp(0))
+            })
+        };
         Some(Self {
+            unusable: holders.clone().filter(is_unusable).cloned().collect(),
             has_aliases: holders
                 .map(|region| (region.clone(), has_aliases(region)))
                 .collect(),
@@ -84,16 +92,22 @@ impl Copies {
         })
     }
 
-    /// Whether every partner has a copy, but one of them lacks an alias.
-    fn lacks_alias(&self, state: &State, partners: &[RegionName]) -> bool {
-        let reports = || {
-            state
-                .without_own(partners)
-                .map(|partner| self.has_aliases.get(partner))
-        };
-        state.has_level(PEER_ALIASES_LEVEL)
-            && reports().all(|report| report.is_some())
-            && reports().any(|report| report == Some(&false))
+    /// The gap that remains although every partner has a copy. A key has at most one, so that it counts once.
+    fn gap(&self, state: &State, partners: &[RegionName]) -> Option<Gap> {
+        let others = || state.without_own(partners);
+        if !others().all(|partner| self.has_aliases.contains_key(partner)) {
+            return None;
+        }
+        // If all of them are lost, the key has `Gap::SecondCopy`, whatever they last reported.
+        if others().all(|partner| state.is_lost(partner)) {
+            return None;
+        }
+
+        if others().any(|partner| self.unusable.contains(partner)) {
+            return Some(Gap::UnusableReplica);
+        }
+        let lacks_alias = others().any(|partner| self.has_aliases.get(partner) == Some(&false));
+        (lacks_alias && state.has_level(PEER_ALIASES_LEVEL)).then_some(Gap::Alias)
     }
 }
 
@@ -131,6 +145,7 @@ pub(super) fn affected_key(row: &Row) -> Option<KeyName> {
         Row::Key(key) => (key.name.account, key.name.key_id),
         Row::Alias(row) => (row.account, row.key_id),
         Row::PeerAlias(row) => (row.account, row.key_id),
+        Row::PeerKey(row) => (row.key.account, row.key.key_id),
         _ => return None,
     };
     key_id.is_multi_region().then_some(KeyName { account, key_id })
@@ -153,8 +168,8 @@ impl State {
             return forecast;
         }
 
-        let mut gaps = self.gaps(partners);
-        forecast.stopping.extend(gaps.remove_entry(&Gap::Alias));
+        forecast.stopping.extend(self.gaps_in_replicas(partners));
+        let gaps = self.gaps(partners);
 
         // A guest session cannot use an imported key.
         let mut groups = self.derived.copies.0.keys();
@@ -182,16 +197,19 @@ impl State {
             .fold(0, |checksum, (_, tally)| checksum ^ tally.checksum)
     }
 
-    pub(super) fn lacks_alias(&self, key: &Key, partners: &[RegionName]) -> bool {
-        Copies::of(self, key).is_some_and(|copies| copies.lacks_alias(self, partners))
+    pub(super) fn gap_in_replicas(&self, key: &Key, partners: &[RegionName]) -> Option<Gap> {
+        Copies::of(self, key)?.gap(self, partners)
     }
 
-    pub(super) fn keys_lacking_alias(&self, partners: &[RegionName]) -> u64 {
-        let groups = self.derived.copies.0.iter();
-        groups
-            .filter(|(copies, _)| copies.lacks_alias(self, partners))
-            .map(|(_, tally)| tally.keys)
-            .sum()
+    /// Counts the keys with each [`State::gap_in_replicas`].
+    pub(super) fn gaps_in_replicas(&self, partners: &[RegionName]) -> BTreeMap<Gap, u64> {
+        let mut counts = BTreeMap::new();
+        for (copies, tally) in &self.derived.copies.0 {
+            if let Some(gap) = copies.gap(self, partners) {
+                *counts.entry(gap).or_default() += tally.keys;
+            }
+        }
+        counts
     }
 
     pub(super) fn without_own<'a>(

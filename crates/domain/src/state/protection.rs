@@ -24,6 +24,10 @@ pub enum Gap {
     Conversion,
     /// A multi-Region key lacks a replica in a partner.
     Replica,
+    /// A partner's copy of a multi-Region key is disabled, pending deletion or pending import.
+    UnusableReplica,
+    /// Every partner that has a copy, or is to receive one, has been declared lost.
+    SecondCopy,
     /// An alias of a multi-Region key is missing in a partner, or names another key there.
     Alias,
     /// Imported material is not copied to the partners.
@@ -48,6 +52,8 @@ impl Gap {
             Self::Account => "account not protected",
             Self::Conversion => "not copied yet",
             Self::Replica => "no replica",
+            Self::UnusableReplica => "unusable replica",
+            Self::SecondCopy => "no second copy",
             Self::Alias => "missing alias",
             Self::Imported => "imported",
             Self::KeyStore => "custom key store",
@@ -111,23 +117,39 @@ impl Class {
     }
 
     /// Whether the keys belong to another site, which reports their gaps. A retired owner cannot.
-    fn is_reported_by_owner(&self, state: &State) -> bool {
+    fn has_other_owner(&self, state: &State) -> bool {
         let own = state.region().map(|region| &region.name);
         self.owner
             .as_ref()
             .is_some_and(|owner| Some(owner) != own && !state.is_retired(owner))
     }
 
+    /// Whether this site only holds copies of the keys. A successor reports the gaps of those that it manages.
+    fn is_reported_by_owner(&self, state: &State) -> bool {
+        let own = state.region().map(|region| &region.name);
+        self.has_other_owner(state) && self.holders.last() != own
+    }
+
+    /// Whether there are partners, but none that has a copy and has not been declared lost.
+    fn lacks_second_copy(&self, state: &State, partners: &[RegionName]) -> bool {
+        let mut others = state.without_own(partners).peekable();
+        others.peek().is_some()
+            && !others.any(|partner| self.holders.contains(partner) && !state.is_lost(partner))
+    }
+
     fn gap(&self, state: &State, partners: &[RegionName]) -> Option<Gap> {
-        let own = &state.region()?.name;
+        if self.awaits_deletion || self.is_reported_by_owner(state) {
+            return None;
+        }
+
+        // A successor copies a new key to its owner when that returns, which is not a conversion.
+        let is_copied = self.has_other_owner(state)
+            || state
+                .without_own(partners)
+                .all(|partner| self.holders.contains(partner));
         match self.without_copy {
-            _ if self.awaits_deletion || self.is_reported_by_owner(state) => None,
-            _ if partners
-                .iter()
-                .all(|region| region == own || self.holders.contains(region)) =>
-            {
-                self.with_copy
-            }
+            _ if is_copied && self.lacks_second_copy(state, partners) => Some(Gap::SecondCopy),
+            _ if is_copied => self.with_copy,
             Gap::Account if state.is_protected(self.account) => Some(Gap::Conversion),
             gap => Some(gap),
         }
@@ -334,7 +356,7 @@ impl State {
         };
         let is_offered = !key.name.key_id.is_multi_region() && self.is_offered(&key.name);
         gap.into_iter()
-            .chain(self.lacks_alias(key, partners).then_some(Gap::Alias))
+            .chain(self.gap_in_replicas(key, partners))
             .chain(is_offered.then_some(Gap::ProxyStore))
             .chain(self.has_uncopied_grants(key, partners).then_some(Gap::Grants))
     }
@@ -351,7 +373,7 @@ impl State {
     /// Counts the keys with each of [`State::gaps_of`].
     pub fn gaps(&self, partners: &[RegionName]) -> BTreeMap<Gap, u64> {
         let mut counts = BTreeMap::from([(Gap::Grants, self.keys_with_uncopied_grants(partners))]);
-        counts.insert(Gap::Alias, self.keys_lacking_alias(partners));
+        counts.extend(self.gaps_in_replicas(partners));
         let offered = self
             .proxy_stores()
             .flat_map(|store| &store.keys)

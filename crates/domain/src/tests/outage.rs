@@ -3,11 +3,12 @@
 use super::loading::load;
 use super::test_region::TestRegion;
 use crate::feature_level::PEER_ALIASES_LEVEL;
-use crate::model::key::{Key, KeyName};
+use crate::model::key::{Deletion, Key, KeyName};
 use crate::model::peer_aliases::PeerAlias;
+use crate::model::peer_keys::PeerKey;
 use crate::model::rows::Region;
 use crate::state::{Doubt, Gap, OutageForecast};
-use crate::vocabulary::RegionName;
+use crate::vocabulary::{RegionName, Timestamp};
 use crate::{Row, RowKey};
 use std::sync::Arc;
 
@@ -60,6 +61,32 @@ fn key_stops_until_the_partner_has_each_of_its_aliases() {
 
     copy_alias(&mut region, "alias/b", key);
     assert!(forecast(&region).stopping.is_empty());
+}
+
+#[test]
+fn key_stops_while_the_partner_reports_an_unusable_copy() {
+    let mut region = TestRegion::new();
+    let key = region.create_primary(1, &[PARTNER]);
+    let usable = region.state.regional_settings(&partner(), &region.key(key));
+    let changes: [fn(&mut PeerKey); 3] = [
+        |copy| copy.enabled = false,
+        |copy| copy.deletion = Some(Deletion::after_days(7, Timestamp(1))),
+        |copy| copy.usable_until = Some(Timestamp(0)),
+    ];
+
+    for change in changes {
+        let mut unusable = usable.clone();
+        change(&mut unusable);
+
+        for (copy, is_usable) in [(unusable, false), (usable.clone(), true)] {
+            let row = Row::PeerKey(Arc::new(copy));
+            region.state.write_row(row.key(), Some(row));
+
+            let count = (!is_usable).then_some(&1);
+            assert_eq!(forecast(&region).stopping.get(&Gap::UnusableReplica), count);
+            assert_eq!(region.state.gaps(&[partner()]).get(&Gap::UnusableReplica), count);
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use kms_domain::Operation;
 use kms_domain::model::key::KeyName;
-use kms_domain::state::Gap;
 use kms_domain::vocabulary::{AliasName, KeyId, KeyReference};
 use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
@@ -100,20 +99,11 @@ fn describe(
 ) -> Result<v1::KeyMetadata, OperationError> {
     let key = authorizer.key("keyId", key_id, KeyForms::Any)?;
     let state = key.state();
-    let partners = &service.stand_in.regions;
-    let outage_protection = (!partners.is_empty() && key.row().deletion.is_none()).then(|| {
-        let partners = state.without_retired(partners);
-        let gaps: Vec<_> = if partners.iter().all(|partner| *partner == service.region) {
-            vec![Gap::StandIn.as_str()]
-        } else {
-            state.gaps_of(key.row(), &partners).map(Gap::as_str).collect()
-        };
-        if gaps.is_empty() {
-            "protected".to_owned()
-        } else {
-            format!("at risk: {}", gaps.join(", "))
-        }
-    });
+    let outage_protection = if service.stand_in.regions.is_empty() {
+        None
+    } else {
+        service.outage_protection(state, key.row())
+    };
     Ok(v1::KeyMetadata {
         outage_protection,
         ..key_metadata(state, key.row(), key.arn())

@@ -279,7 +279,9 @@ function configuration(metadata) {
       : `Multi-Region replica of ${copies?.PrimaryKey?.Region}`;
   const partners = partnersOf(metadata).join(", ");
   const without = metadata.Origin === "EXTERNAL" ? " without its material" : "";
-  const ordinary = partners ? `Ordinary, also stored in ${partners}${without}` : "Single-Region";
+  // A key that a successor has created is not in its own region yet.
+  const also = config.standIn ? "" : "also ";
+  const ordinary = partners ? `Ordinary, ${also}stored in ${partners}${without}` : "Single-Region";
   return facts([
     ["Key spec", metadata.KeySpec],
     ["Key usage", labelOf(metadata.KeyUsage)],

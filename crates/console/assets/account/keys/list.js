@@ -92,7 +92,7 @@ function regionsCell(metadata) {
       others.length > 1
         ? `${others.length} other regions`
         : others.length > 0
-          ? `Also in ${others[0]}`
+          ? `${config.standIn && !copies ? "Stored" : "Also"} in ${others[0]}`
           : "No replicas",
     ),
   ];
