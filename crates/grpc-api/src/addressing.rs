@@ -137,7 +137,7 @@ impl Addressing {
             return refusal;
         }
         if call.route == Route::Use {
-            return service.error_for_caller(Some(&call.addressed), error);
+            return service.error_for_caller(Some(&call.addressed), Some(&call.routing), error);
         }
         if let OperationError::Kms(KmsError::UnsupportedOperation(_)) = error
             && let Some(primary) = call.routing.primary()

@@ -5,14 +5,17 @@
 
 pub(crate) mod addressed_copy;
 mod error_text;
+mod final_errors;
 mod route;
 
 pub use addressed_copy::impose;
+pub(crate) use final_errors::is_managed_here;
 pub use route::{BLOCK_ADVICE, Route, manages_linked_key, not_served, with_alternatives};
 
 use crate::audit::HeldRecords;
 use crate::{Call, Service};
 use error_text::in_addressed_region;
+use final_errors::is_final;
 use kms_authz::{has_copy_in, stand_in_serves};
 use kms_domain::model::error::StateProblem;
 use kms_domain::model::key::Key;
@@ -30,6 +33,8 @@ pub struct Routing {
     primary: OnceLock<RegionName>,
     is_unserved: AtomicBool,
     met_disabled_copy: AtomicBool,
+    met_final_denial: AtomicBool,
+    met_other_denial: AtomicBool,
     held_records: Option<HeldRecords>,
 }
 
@@ -84,6 +89,21 @@ impl Routing {
             matches!(error, OperationError::Kms(KmsError::Disabled(_))),
             Ordering::Relaxed,
         );
+    }
+
+    /// Records that the caller was denied a key, and whether the addressed region's own site could not decide otherwise.
+    pub(crate) fn record_denial(&self, is_final: bool) {
+        let flag = if is_final {
+            &self.met_final_denial
+        } else {
+            &self.met_other_denial
+        };
+        flag.store(true, Ordering::Relaxed);
+    }
+
+    /// A denial does not say which key it concerns, so those of a batch are final only if all of them are.
+    fn are_denials_final(&self) -> bool {
+        self.met_final_denial.load(Ordering::Relaxed) && !self.met_other_denial.load(Ordering::Relaxed)
     }
 
     /// Whether the addressed region might serve what this region could not, without bypassing a disabled copy.
@@ -292,11 +312,16 @@ impl Service {
 
     /// Returns the error to send once the real one has been audited. A stand-in cannot know how the
     /// `addressed` region would have responded, and an application might discard data whose key is "not found".
-    pub fn error_for_caller(&self, addressed: Option<&RegionName>, error: OperationError) -> OperationError {
+    pub fn error_for_caller(
+        &self,
+        addressed: Option<&RegionName>,
+        routing: Option<&Routing>,
+        error: OperationError,
+    ) -> OperationError {
         let Some(addressed) = addressed else {
             return error;
         };
-        if !depends_on_region(&error) || has_replaced(&self.node.view().state, addressed) {
+        if !depends_on_region(&error) || is_final(&self.node.view().state, addressed, routing, &error) {
             return in_addressed_region(error, &self.region, addressed);
         }
 

@@ -181,7 +181,7 @@ async fn changes_need_no_partner_and_a_failback_keeps_their_disables() -> anyhow
 
     sites.cluster.bring_up_region(LOST).await?;
     sites
-        .expect(STAND_IN, "Encrypt", encrypt(&revoked), "DependencyTimeout")
+        .expect(STAND_IN, "Encrypt", encrypt(&revoked), "DisabledException")
         .await?;
     sites
         .expect(

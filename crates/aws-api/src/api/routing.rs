@@ -196,7 +196,9 @@ impl Router<'_> {
         }
 
         result.map(Outcome::Local).map_err(|refusal| match refusal {
-            Refusal::Operation(error) => service.error_for_caller(Some(region), error).into(),
+            Refusal::Operation(error) => service
+                .error_for_caller(Some(region), Some(&routing), error)
+                .into(),
             other => other,
         })
     }

@@ -115,7 +115,7 @@ pub(super) async fn run_batch<Q: BatchRequest + Members + 'static>(
         if let Some(routing) = &routing {
             routing.record_error(&error);
         }
-        service.error_for_caller(addressed.as_ref(), error)
+        service.error_for_caller(addressed.as_ref(), routing.as_deref(), error)
     }))
 }
 

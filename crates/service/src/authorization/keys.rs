@@ -4,7 +4,8 @@ use super::Authorizer;
 use crate::change::AuthorizedChange;
 use crate::stand_in::addressed_copy::{impose, manages_record, record_command};
 use crate::stand_in::{
-    check_has_grants, check_has_material, check_manageable, check_manager, check_shared, local_reference,
+    check_has_grants, check_has_material, check_manageable, check_manager, check_shared, is_managed_here,
+    local_reference,
 };
 use crate::validation::{KeyForms, key_reference};
 use kms_authz::{Authorized, Resource, stand_in_serves};
@@ -214,7 +215,8 @@ impl<'a> Authorizer<'a> {
             Err(absent) => {
                 // Authorize first, so that an unauthorized caller gets the same error whether or not the key
                 // exists.
-                self.authorize(self.absent(reference))?;
+                self.authorize(self.absent(reference))
+                    .inspect_err(|_| self.record_denial(None))?;
                 Err(absent.into())
             }
         }
@@ -267,12 +269,29 @@ impl<'a> Authorizer<'a> {
         }
     }
 
+    /// Tells a stand-in's routing whether the denial of `key` is final. One for another account's key never is, because
+    /// it would then differ from that for a key that does not exist.
+    fn record_denial(&self, key: Option<&Key>) {
+        if let Some((routing, addressed)) = self
+            .call
+            .routing
+            .as_ref()
+            .zip(self.context.addressed_region.as_ref())
+        {
+            routing.record_denial(key.is_some_and(|key| {
+                key.name.account == self.call.account() && is_managed_here(key, addressed)
+            }));
+        }
+    }
+
     fn resolved(
         &self,
         mut resolved: Resolved,
         grant: Option<&Grant>,
     ) -> Result<AuthorizedKey, OperationError> {
-        let allowed = self.authorize_with_grant(Resource::Key(resolved.clone()), grant)?;
+        let allowed = self
+            .authorize_with_grant(Resource::Key(resolved.clone()), grant)
+            .inspect_err(|_| self.record_denial(Some(&resolved.key)))?;
 
         let mut addressed_arn = None;
         let mut changes_record = false;

@@ -201,7 +201,10 @@ impl ProtectedLoad {
             let request = json!({"CiphertextBlob": message.ciphertext});
             let response = self.send((region, turn), owner, "Decrypt", request).await?;
             let refusal = match state {
-                _ if region != owner => "is standing in",
+                // A successor refuses as the owner does.
+                _ if region != owner && response["__type"] == "DependencyTimeoutException" => {
+                    "is standing in"
+                }
                 "PendingDeletion" => "KMSInvalidStateException",
                 _ => "DisabledException",
             };
