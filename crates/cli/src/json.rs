@@ -152,7 +152,7 @@ mod tests {
     fn absent_members_are_left_out_and_empty_lists_are_not() {
         assert_eq!(
             of(&ListKeysResponse::default()).to_string(),
-            r#"{"Keys":[],"Truncated":false}"#
+            r#"{"Gaps":[],"Keys":[],"Truncated":false}"#
         );
         let status = of(&GetKeyRotationStatusResponse::default());
         assert_eq!(status.to_string(), r#"{"KeyId":"","KeyRotationEnabled":false}"#);

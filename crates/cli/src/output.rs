@@ -48,6 +48,26 @@ pub(crate) fn print(format: Format, value: &Value, table: impl FnOnce() -> Strin
     }
 }
 
+/// Like [`print`], for a response whose member `Gaps` says what it may lack. A table is followed by those sentences.
+pub(crate) fn print_with_gaps(
+    format: Format,
+    value: &Value,
+    table: impl FnOnce() -> String,
+) -> Result<(), Failure> {
+    print(format, value, table)?;
+    if format == Format::Table {
+        for gap in value["Gaps"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+        {
+            print_stderr(&format!("incomplete: {gap}"));
+        }
+    }
+    Ok(())
+}
+
 /// Reports the success of a command that returns no data: `sentence` in table format, `{}` in JSON.
 pub(crate) fn done(format: Format, sentence: &str) -> Result<(), Failure> {
     print(format, &serde_json::json!({}), || sentence.to_owned())

@@ -193,6 +193,14 @@ pub(crate) fn check_manager(
     )))
 }
 
+/// Says what a listing for the `addressed` region lacks, where `entries` is what it lists.
+pub fn listing_gaps(state: &State, addressed: Option<&RegionName>, entries: &str) -> Vec<String> {
+    let missing = addressed.filter(|addressed| !has_replaced(state, addressed));
+    Vec::from_iter(missing.map(|addressed| {
+        format!("{entries} that only the site {addressed} has are missing, because another site answers in its place")
+    }))
+}
+
 /// Whether this site's errors are final for the callers of `addressed`, because that region's own site will not return.
 fn has_replaced(state: &State, addressed: &RegionName) -> bool {
     state.loss_status(addressed) == LossStatus::Dismissed && state.is_successor_of(addressed)

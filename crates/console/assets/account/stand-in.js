@@ -47,8 +47,7 @@ export function explainStandIn(error, operation) {
 
 function render() {
   const { region, standIn } = config;
-  const text =
-    "You can find, use and disable protected and linked keys. Other changes need " +
-    `${region} or a failover. The list of keys needs ${region}.`;
+  // The page does not know of a failover, so the text holds both before and after one.
+  const text = `Protected and linked keys are available here. Keys that only ${region} has are not.`;
   fill(banner, standIn && notice("warning", `${standIn} is standing in for ${region}`, h("p", {}, text)));
 }

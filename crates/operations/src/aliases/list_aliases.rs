@@ -8,6 +8,7 @@ use kms_proto::kms::v1;
 use kms_service::authorization::region_of;
 use kms_service::metadata::timestamp;
 use kms_service::page::Listing;
+use kms_service::stand_in::listing_gaps;
 use kms_service::validation::KeyForms;
 use kms_service::{Call, Service};
 
@@ -71,6 +72,8 @@ pub(crate) async fn list_aliases(
                 truncated: page.next_marker.is_some(),
                 aliases: page.entries,
                 next_marker: page.next_marker,
+                // The aliases of one key are complete, because the key has a copy here.
+                gaps: listing_gaps(state, addressed.filter(|_| request.key_id.is_none()), "aliases"),
             })
         })
         .await

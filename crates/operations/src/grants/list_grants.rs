@@ -63,6 +63,7 @@ pub(crate) async fn list_grants(
                 truncated: page.next_marker.is_some(),
                 grants: page.entries,
                 next_marker: page.next_marker,
+                gaps: Vec::new(),
             })
         })
         .await

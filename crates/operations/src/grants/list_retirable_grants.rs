@@ -10,7 +10,7 @@ use kms_policy::SessionArn;
 use kms_proto::kms::v1;
 use kms_service::authorization::region_of;
 use kms_service::page::Listing;
-use kms_service::stand_in::check_has_grants;
+use kms_service::stand_in::{check_has_grants, listing_gaps};
 use kms_service::validation::{reject_service_member, text_within};
 use kms_service::{Call, Service};
 
@@ -79,6 +79,7 @@ pub(crate) async fn list_retirable_grants(
                 truncated: page.next_marker.is_some(),
                 grants: page.entries,
                 next_marker: page.next_marker,
+                gaps: listing_gaps(state, addressed, "grants"),
             })
         })
         .await

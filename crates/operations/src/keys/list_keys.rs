@@ -11,6 +11,7 @@ use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
 use kms_service::authorization::region_of;
 use kms_service::page::Listing;
+use kms_service::stand_in::listing_gaps;
 use kms_service::validation::constraint;
 use kms_service::{Call, Service};
 
@@ -73,6 +74,7 @@ pub(crate) async fn list_keys(
                 total: None,
                 aliases_hidden: None,
                 new_key_copies: None,
+                gaps: listing_gaps(state, call.context.addressed_region.as_ref(), "keys"),
             })
         })
         .await

@@ -170,7 +170,7 @@ async fn retirable(session: &Session, principal: &str, page: &Page) -> Result<()
             Ok(json::of(&connection.call(request).await?))
         })
         .await?;
-    output::print(session.format(), &response, || {
+    output::print_with_gaps(session.format(), &response, || {
         output::list(pages::rows(&response, "Grants"), LIST)
     })
 }

@@ -97,7 +97,7 @@ async fn list(session: &Session, key: Option<&String>, page: &Page) -> Result<()
             Ok(json::of(&connection.call(request).await?))
         })
         .await?;
-    output::print(session.format(), &response, || {
+    output::print_with_gaps(session.format(), &response, || {
         output::list(pages::rows(&response, "Aliases"), LIST)
     })
 }

@@ -324,7 +324,7 @@ async fn list(session: &Session, details: bool, page: &Page) -> Result<(), Failu
     }
 
     let columns = if details { DETAILED_LIST } else { LIST };
-    output::print(session.format(), &response, || {
+    output::print_with_gaps(session.format(), &response, || {
         output::list(pages::rows(&response, "Keys"), columns)
     })
 }

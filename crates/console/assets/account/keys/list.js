@@ -178,14 +178,21 @@ function keysTable({ label, search, order, nothing, signal, onFetch }) {
       const advice = search.Text
         ? `${config.standIn} found no key that it can serve to you under exactly this alias. If the key has imported material, search for its key ID or ARN.`
         : "To open a customer managed key, search for its whole alias, key ID or ARN.";
-      throw new ApiError("KeyListUnavailable", `Only ${config.region} can list its keys. ${advice}`);
+      throw new ApiError(
+        "KeyListUnavailable",
+        `Only ${config.region} can list its keys before a failover. ${advice}`,
+      );
     }
     if (!listed) throw error;
     // A node that ignores the search would list the wrong keys.
     if (listed.Total === undefined) {
       throw new Error("This region is too old for this console. Ask an operator to upgrade it.");
     }
-    fill(notes, listed.AliasesHidden && "Aliases are not shown, because you do not have kms:ListAliases.");
+    fill(
+      notes,
+      listed.Gaps?.map((gap) => h("p", {}, `This list is incomplete: ${gap}.`)),
+      listed.AliasesHidden && "Aliases are not shown, because you do not have kms:ListAliases.",
+    );
     const rows = await Promise.all(listed.Keys.map((entry) => rowOf(entry, signal)));
     return { rows, next: listed.NextMarker, total: count(listed.Total, "key") };
   }

@@ -10,6 +10,7 @@ use kms_platform::errors::OperationError;
 use kms_proto::kms::v1;
 use kms_service::authorization::region_of;
 use kms_service::page::Listing;
+use kms_service::stand_in::listing_gaps;
 use kms_service::{Call, Service};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -103,6 +104,7 @@ pub(super) async fn search_keys(
                 keys: page.entries,
                 next_marker: page.next_marker,
                 total: Some(i32::try_from(total).unwrap_or(i32::MAX)),
+                gaps: listing_gaps(allowed.state(), call.context.addressed_region.as_ref(), "keys"),
                 aliases_hidden: Some(!viewer.sees_aliases()),
                 new_key_copies: Some(v1::PartnerCopies {
                     regions: holders.map(ToString::to_string).collect(),
