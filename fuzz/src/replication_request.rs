@@ -94,6 +94,7 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentResponse>, Status> {
         witness: None,
         audit: None,
         forwarded_requests: None,
+        unflushed_uses: None,
         forwarded_kmip: None,
         driver: None,
         region: Arc::new(here),

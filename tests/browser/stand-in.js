@@ -201,7 +201,18 @@ await scenario(async (tools) => {
     await see(page, "The key is enabled.");
     await openTab(page, "Key policy");
     await button(page, "Edit policy").waitFor();
-    await see(page, `Ordinary, also stored in ${STAND_IN}`);
+    await see(page, `Ordinary, stored in ${STAND_IN}`);
+    await see(page, "at risk: no second copy");
+    await openTab(page, "Usage");
+    await see(page, `${OWNER} did not report its uses of keys`);
+  });
+
+  await step("the successor's list names what it lacks, and the banner does not deny it", async () => {
+    await visit(page, "#/keys");
+    await see(row(page, "orders"), "Enabled");
+    await see(page, `keys that only the site ${OWNER} has are missing`);
+    assert.doesNotMatch(await page.getByRole("region", { name: "Stand-in" }).textContent(), /list|failover/);
+    await check(page, "successor-keys");
   });
 
   await step("the account console follows the return of its region", async () => {

@@ -184,6 +184,7 @@ export interface ListKeysResponse {
   Total?: number;
   AliasesHidden?: boolean;
   NewKeyCopies: PartnerCopies;
+  Gaps?: string[];
 }
 
 export interface EnableKeyRequest {
@@ -507,6 +508,7 @@ export interface GetKeyLastUsageResponse {
   KeyLastUsage: KeyLastUsageData;
   TrackingStartDate?: number;
   KeyCreationDate?: number;
+  Gaps?: string[];
 }
 
 export interface GetParametersForImportRequest {
@@ -621,6 +623,7 @@ export interface ListAliasesResponse {
   Aliases: AliasListEntry[];
   NextMarker?: string;
   Truncated: boolean;
+  Gaps?: string[];
 }
 
 export interface GrantConstraints {
@@ -672,6 +675,7 @@ export interface ListGrantsResponse {
   Grants: GrantListEntry[];
   NextMarker?: string;
   Truncated: boolean;
+  Gaps?: string[];
 }
 
 export interface ListRetirableGrantsRequest {

@@ -123,7 +123,7 @@ fn requested_actions(form: &Form) -> Result<Vec<Action>, OperationError> {
     Ok(actions)
 }
 
-/// Returns the time of the key's newest use that the nodes have not yet written to the state.
+/// Returns the time of the key's newest use that is only in a node's memory, or at a stand-in partner.
 async fn unflushed_use(iam: &Iam, reference: &KeyReference) -> Result<Option<Timestamp>, OperationError> {
     let resource = iam
         .service
@@ -133,12 +133,8 @@ async fn unflushed_use(iam: &Iam, reference: &KeyReference) -> Result<Option<Tim
         return Ok(None);
     };
 
-    let newest = iam
-        .service
-        .unflushed_uses
-        .newest(key.name(), iam.call.deadline)
-        .await;
-    Ok(newest.map(|usage| usage.at))
+    let found = iam.service.find_key_uses(&[key.name()], iam.call.deadline).await;
+    Ok(found.found_at(&key.name()))
 }
 
 fn action_named(name: &str) -> Result<Action, OperationError> {

@@ -51,7 +51,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 pub use board::{Failure, PeerStatus};
-pub(crate) use connection::{call_any, call_with_timeout, client};
+pub(crate) use connection::{call_any, call_promptly, call_with_timeout, client};
 pub use council::CouncilError;
 pub(crate) use heartbeat::problem_with;
 pub use heartbeat::{HeartbeatResponse, PeerHeartbeat};

@@ -72,6 +72,7 @@ routed!(
     ListKeyRecordsRequest,
     ReportStatusRequest,
     FetchRevocationListsRequest,
+    FindKeyUsesRequest,
     FindKnownKeysRequest,
     CheckMaterialRequest
 );

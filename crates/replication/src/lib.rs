@@ -24,6 +24,7 @@ mod frame;
 mod heartbeat_questions;
 mod key_name;
 mod key_ring;
+mod key_uses;
 mod kmip_messages;
 mod last_uses;
 mod limits;
@@ -48,6 +49,7 @@ pub use driver::{
 pub use error::ReplicationError;
 pub use forwarding::ForwardedRequestHandler;
 pub use key_ring::{KeyRing, KeyRingError};
+pub use key_uses::{KEYS_PER_QUESTION_MAX, SiteUses, UnflushedUseSource};
 pub use limits::{Limits, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, RESPONSE_BYTES_MAX};
 pub use local_region::{LocalRegion, Outcome, RegionFuture};
 pub use receiver::{Receiver, ReceiverOptions, receiver};

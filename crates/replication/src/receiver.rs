@@ -9,6 +9,7 @@ mod block_copies;
 mod council;
 mod heartbeat;
 mod hpke_key;
+mod key_uses;
 mod kmip_search;
 mod parcels;
 
@@ -32,6 +33,7 @@ use crate::audit_search::AuditSearcher;
 use crate::driver::{Clock, Handle, kmip_reservations};
 use crate::forwarding::ForwardedRequestHandler;
 use crate::key_ring::KeyRing;
+use crate::key_uses::UnflushedUseSource;
 use crate::kmip_messages::decode_region;
 use crate::limits::{FORWARDED_PLAINTEXTS_MAX, FORWARDED_RESPONSE_BYTES_MAX, Limits, REQUEST_BYTES_MAX};
 use crate::local_region::LocalRegion;
@@ -54,6 +56,8 @@ pub struct ReceiverOptions {
     pub limits: Limits,
     /// Handles AWS requests that other regions forward. If `None`, they are rejected.
     pub forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
+    /// Supplies the key uses that are not in the log yet. If `None`, partners learn only of those that are.
+    pub unflushed_uses: Option<Arc<dyn UnflushedUseSource>>,
     /// Handles KMIP changes that other regions forward. If `None`, they are rejected.
     pub forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     /// Supplies this region's signed audit trail heads for heartbeat responses, if set.
@@ -73,6 +77,7 @@ pub struct Receiver {
     clock: Clock,
     limits: Limits,
     forwarded_requests: Option<Arc<dyn ForwardedRequestHandler>>,
+    unflushed_uses: Option<Arc<dyn UnflushedUseSource>>,
     forwarded_kmip: Option<Arc<dyn ForwardedRequestHandler>>,
     witness: Option<Arc<dyn Witness>>,
     audit: Option<Arc<dyn AuditSearcher>>,
@@ -81,7 +86,7 @@ pub struct Receiver {
     permits: Semaphore,
     /// A separate limit for forwarded AWS requests, which can be slow and must not crowd out replication.
     forwarded_permits: Semaphore,
-    /// Another for forwarded cryptographic operations and KMIP searches, which can be numerous.
+    /// Another for forwarded cryptographic operations, KMIP searches and questions about uses, which can be numerous.
     frequent_permits: Semaphore,
 }
 
@@ -101,6 +106,7 @@ impl Receiver {
             clock,
             limits,
             forwarded_requests,
+            unflushed_uses,
             forwarded_kmip,
             witness,
             audit,
@@ -115,6 +121,7 @@ impl Receiver {
             clock,
             limits,
             forwarded_requests,
+            unflushed_uses,
             forwarded_kmip,
             witness,
             audit,
@@ -352,6 +359,17 @@ impl ReplicationInternal for Receiver {
             &admitted.caller.state,
             request.get_ref(),
         )))
+    }
+
+    async fn find_key_uses(
+        &self,
+        request: Request<pb::FindKeyUsesRequest>,
+    ) -> Result<Response<pb::FindKeyUsesResponse>, Status> {
+        let permit = acquire_permit(&self.frequent_permits)?;
+        let admitted = self.admit_with(permit, &request, Topic::KeyRecords).await?;
+        self.answer_key_uses(&admitted, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn find_known_keys(

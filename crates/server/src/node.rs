@@ -7,6 +7,7 @@ mod key_usages;
 mod last_uses;
 mod listeners;
 mod open_files;
+mod partner_uses;
 mod plain_http;
 mod probes;
 pub(crate) mod prometheus;

@@ -15,6 +15,7 @@ mod conditions;
 mod confirmation;
 mod fairness;
 mod handler;
+pub mod key_uses;
 pub mod kmip;
 pub mod last_uses;
 mod late_keys;
@@ -113,7 +114,7 @@ pub struct Service {
     pub refused_keys: Arc<RefusedKeys>,
     pending_uses: Arc<last_uses::PendingUses>,
     /// Queries the other nodes for key uses that are not yet in the log.
-    pub unflushed_uses: UnflushedUses,
+    unflushed_uses: UnflushedUses,
     /// Generates RSA keys.
     pub generation: GenerationPools,
     /// Runs RSA private key operations.

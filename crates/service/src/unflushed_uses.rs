@@ -3,35 +3,32 @@
 //! A member forgets a use only after its flush is applied. A view that is read after the members have
 //! responded therefore contains every use that they did not report.
 
+use crate::ServiceParts;
 use crate::usage::KeyUsages;
-use crate::{Call, Service, ServiceParts};
 use futures_util::future::join_all;
-use kms_authz::{Parameters, TRAILING_DAYS, reads_condition_key};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::KeyUsageRow;
 use kms_domain::vocabulary::Timestamp;
-use kms_platform::errors::OperationError;
 use kms_platform::tls::NodeDialler;
 use kms_proto::internal::usage::v1 as pb;
 use kms_proto::internal::usage::v1::usage_internal_client::UsageInternalClient;
 use kms_proto::internal::usage::v1::usage_internal_server::{UsageInternal, UsageInternalServer};
 use kms_raft::{CallingNode, Node};
+use kms_replication::{KEYS_PER_QUESTION_MAX, SiteUses};
 use moka::sync::Cache;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
-
-/// The longest wait for a member. The call then proceeds without that member's uses.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+use tonic::{Code, Request, Response, Status};
 
 /// The most connections to members that are kept open, and how long an idle one is kept.
 const CHANNELS_MAX: u64 = 32;
 const CHANNEL_IDLE_TIME: Duration = Duration::from_secs(60);
 
 /// Queries all members of the region.
-pub struct UnflushedUses {
+pub(crate) struct UnflushedUses {
     node: Node,
     own: Arc<KeyUsages>,
     dialler: NodeDialler,
@@ -56,69 +53,69 @@ impl UnflushedUses {
         }
     }
 
-    /// Returns the newest unflushed use of a key on any reachable member. Waits for at most half of the time
-    /// until `deadline`.
-    pub async fn newest(&self, key: KeyName, deadline: Instant) -> Option<KeyUsageRow> {
-        let wait = MEMBER_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+    /// Returns the unflushed uses of `keys` on all members that respond within `wait`.
+    pub(crate) async fn of(&self, keys: &[KeyName], wait: Duration) -> SiteUses {
         let status = self.node.status();
         let others = status
             .members
             .iter()
             .filter(|member| member.node_id != status.node_id);
         let queries = others.map(|member| async move {
-            let answer = timeout(wait, self.query(member.node_id, &member.address, key)).await;
-            let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.to_string()));
-            answer.unwrap_or_else(|error| {
-                tracing::warn!(node = member.node_id, %error, "cannot read a member's unflushed key uses");
-                None
-            })
+            let answer = timeout(wait, self.query(member.node_id, &member.address, keys)).await;
+            let answer = answer.unwrap_or_else(|elapsed| Err(Status::deadline_exceeded(elapsed.to_string())));
+            (member.node_id, answer)
         });
-        let uses = join_all(queries.collect::<Vec<_>>()).await.into_iter().flatten();
-        uses.chain(self.own.newest_of(&key)).max_by_key(|usage| usage.at)
+
+        let mut found = SiteUses::default();
+        for (node, answer) in join_all(queries.collect::<Vec<_>>()).await {
+            match answer {
+                Ok(uses) => found.uses.extend(uses),
+                Err(error) => {
+                    tracing::warn!(node, %error, "cannot read a member's unflushed key uses");
+                    found.silent_nodes.push(node);
+                }
+            }
+        }
+        found
+            .uses
+            .extend(keys.iter().filter_map(|key| self.own.newest_of(key)));
+        found
     }
 
-    async fn query(&self, node: u64, address: &str, key: KeyName) -> Result<Option<KeyUsageRow>, String> {
+    async fn query(&self, node: u64, address: &str, keys: &[KeyName]) -> Result<Vec<KeyUsageRow>, Status> {
         let dial = || self.dialler.channel_to(node, address);
-        let channel = self.channels.try_get_with((node, address.to_owned()), dial);
-        let mut client = UsageInternalClient::new(channel.map_err(|error| error.to_string())?);
-        let request = pb::GetUnflushedUseRequest { key: key.to_string() };
-        let response = client.get_unflushed_use(request).await;
-        let Some(newest) = response.map_err(|status| status.to_string())?.into_inner().newest else {
-            return Ok(None);
+        let channel = self
+            .channels
+            .try_get_with((node, address.to_owned()), dial)
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut client = UsageInternalClient::new(channel);
+
+        let request = pb::ListUnflushedUsesRequest {
+            keys: keys.iter().map(KeyName::to_string).collect(),
         };
-        Ok(Some(KeyUsageRow {
-            key,
-            operation: newest
-                .operation
-                .parse()
-                .map_err(|_| "it reported an unknown operation")?,
-            at: Timestamp(newest.at_ms),
-            request_id: newest.request_id,
-        }))
+        let newest = match (client.list_unflushed_uses(request).await, keys) {
+            (Ok(response), _) => response.into_inner().newest,
+            // A node of the previous release can be asked about one key.
+            (Err(status), [key]) if status.code() == Code::Unimplemented => {
+                let request = pb::GetUnflushedUseRequest { key: key.to_string() };
+                let newest = client.get_unflushed_use(request).await?.into_inner().newest;
+                BTreeMap::from_iter(newest.map(|used| (key.to_string(), used)))
+            }
+            (Err(status), _) => return Err(status),
+        };
+
+        let uses: Option<_> = newest.into_iter().map(|(key, used)| decode(&key, used)).collect();
+        uses.ok_or_else(|| Status::internal("it reported a malformed use"))
     }
 }
 
-impl Service {
-    /// Returns the call's parameters, adding the newest unflushed use of the key `key_id` for the condition
-    /// key `kms:TrailingDaysWithoutKeyUsage`.
-    ///
-    /// The members are queried only if a policy reads that condition key, so that an unreachable member does
-    /// not delay disabling other keys.
-    pub async fn with_unflushed_use(&self, call: &Call, key_id: &str) -> Result<Parameters, OperationError> {
-        self.rates.count(call)?;
-        let state = &self.read_view(call.deadline).await?.view.state;
-        let reference = key_id.parse().ok();
-        let key = reference.and_then(|reference| state.resolve(call.account(), &reference).ok());
-        let mut parameters = call.parameters.clone();
-        if let Some(key) = key
-            && key.name().account == call.account()
-            && reads_condition_key(state, &call.context.caller, &key.key, TRAILING_DAYS)
-        {
-            let newest = self.unflushed_uses.newest(key.name(), call.deadline).await;
-            parameters.unflushed_use = newest.map(|usage| usage.at);
-        }
-        Ok(parameters)
-    }
+fn decode(key: &str, used: pb::KeyUse) -> Option<KeyUsageRow> {
+    Some(KeyUsageRow {
+        key: key.parse().ok()?,
+        operation: used.operation.parse().ok()?,
+        at: Timestamp(used.at_ms),
+        request_id: used.request_id,
+    })
 }
 
 /// Serves the queries of other members.
@@ -132,32 +129,60 @@ impl UsageService {
     pub fn server(node: Node, own: Arc<KeyUsages>) -> UsageInternalServer<Self> {
         UsageInternalServer::new(Self { node, own })
     }
-}
 
-#[tonic::async_trait]
-impl UsageInternal for UsageService {
-    async fn get_unflushed_use(
-        &self,
-        request: Request<pb::GetUnflushedUseRequest>,
-    ) -> Result<Response<pb::GetUnflushedUseResponse>, Status> {
-        // A removed node still has a valid certificate.
+    /// A removed node still has a valid certificate.
+    fn check_member<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = request
             .extensions()
             .get::<CallingNode>()
             .map(|caller| caller.node_id);
         let members = self.node.status().members;
-        if !members.iter().any(|member| Some(member.node_id) == caller) {
-            return Err(Status::permission_denied(
+        if members.iter().any(|member| Some(member.node_id) == caller) {
+            Ok(())
+        } else {
+            Err(Status::permission_denied(
                 "the caller is not a member of the region",
-            ));
+            ))
         }
-        let key = request.get_ref().key.parse();
-        let key: KeyName = key.map_err(|_| Status::invalid_argument("the key name is malformed"))?;
-        let newest = self.own.newest_of(&key).map(|usage| pb::KeyUse {
+    }
+
+    fn newest_of(&self, key: &str) -> Result<Option<pb::KeyUse>, Status> {
+        let key: KeyName = key
+            .parse()
+            .map_err(|_| Status::invalid_argument("the key name is malformed"))?;
+        Ok(self.own.newest_of(&key).map(|usage| pb::KeyUse {
             operation: usage.operation.to_string(),
             at_ms: usage.at.0,
             request_id: usage.request_id,
-        });
+        }))
+    }
+}
+
+#[tonic::async_trait]
+impl UsageInternal for UsageService {
+    async fn list_unflushed_uses(
+        &self,
+        request: Request<pb::ListUnflushedUsesRequest>,
+    ) -> Result<Response<pb::ListUnflushedUsesResponse>, Status> {
+        self.check_member(&request)?;
+        let keys = request.into_inner().keys;
+        if keys.len() > KEYS_PER_QUESTION_MAX {
+            return Err(Status::invalid_argument("the request names too many keys"));
+        }
+
+        let mut newest = BTreeMap::new();
+        for key in keys {
+            newest.extend(self.newest_of(&key)?.map(|used| (key, used)));
+        }
+        Ok(Response::new(pb::ListUnflushedUsesResponse { newest }))
+    }
+
+    async fn get_unflushed_use(
+        &self,
+        request: Request<pb::GetUnflushedUseRequest>,
+    ) -> Result<Response<pb::GetUnflushedUseResponse>, Status> {
+        self.check_member(&request)?;
+        let newest = self.newest_of(&request.get_ref().key)?;
         Ok(Response::new(pb::GetUnflushedUseResponse { newest }))
     }
 }

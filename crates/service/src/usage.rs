@@ -5,11 +5,11 @@
 //! nodes query unflushed uses when they need them (`unflushed_uses.rs`). If more than `KEYS_MAX` keys have one, the
 //! uses of further keys are dropped and counted in `kms_key_usages_dropped_total`.
 
-use kms_domain::Operation;
 use kms_domain::limits::{KEY_USAGES_PER_COMMAND_MAX, KEYS_PER_ACCOUNT_MAX};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::KeyUsageRow;
 use kms_domain::vocabulary::Timestamp;
+use kms_domain::{Operation, State};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound;
@@ -58,6 +58,19 @@ impl KeyUsages {
             }
             Entry::Vacant(_) => metrics::counter!("kms_key_usages_dropped_total").increment(1),
         }
+    }
+
+    /// Records a use at another site, unless this site knows of one that is as late. Returns whether it did.
+    pub fn merge(&self, state: &State, used: &KeyUsageRow) -> bool {
+        let mut newest = self.newest();
+        let flushed = state.key_usage(&used.key).map(|known| known.at);
+        let known = flushed.max(newest.get(&used.key).map(|known| known.at));
+
+        let is_recorded = known < Some(used.at) && newest.len() < KEYS_MAX;
+        if is_recorded {
+            newest.insert(used.key, used.clone());
+        }
+        is_recorded
     }
 
     /// The latest unflushed use of a key.

@@ -8,8 +8,7 @@ use kms_service::metadata::timestamp;
 use kms_service::validation::KeyForms;
 use kms_service::{Call, Service};
 
-/// Returns the key's last successful cryptographic use in this region, including uses that reachable
-/// nodes have not flushed yet.
+/// Returns the key's last successful cryptographic use in this site or in a stand-in partner.
 pub(crate) async fn get_key_last_usage(
     service: &Service,
     call: &Call,
@@ -17,21 +16,26 @@ pub(crate) async fn get_key_last_usage(
 ) -> Result<v1::GetKeyLastUsageResponse, OperationError> {
     let authorize = |authorizer: &Authorizer<'_>| authorizer.key("keyId", &request.key_id, KeyForms::IdOrArn);
     let name = service.read(call, authorize).await?.name();
-    let unflushed = service.unflushed_uses.newest(name, call.deadline).await;
+    let found = service.find_key_uses(&[name], call.deadline).await;
+
     service
         .read_latest(call, |authorizer| {
             let key = authorize(authorizer)?;
-            let known = key.state().key_usage(&key.name()).map(|row| (**row).clone());
-            let newest = known
-                .into_iter()
-                .chain(unflushed.clone())
-                .max_by_key(|usage| usage.at);
-            let created = timestamp(key.row().creation_date);
+            let newest = found.last_use(key.state(), &name).cloned();
+
+            // AWS clients ignore the gaps. To them, an empty use means that there was none since tracking started.
+            let created = key.row().creation_date;
+            let tracked_since = if newest.is_none() && !found.is_complete(&name) {
+                call.context.time
+            } else {
+                created
+            };
             Ok(v1::GetKeyLastUsageResponse {
                 key_id: key.arn().to_string(),
                 key_last_usage: Some(newest.map(usage_entry).unwrap_or_default()),
-                tracking_start_date: Some(created),
-                key_creation_date: Some(created),
+                tracking_start_date: Some(timestamp(tracked_since)),
+                key_creation_date: Some(timestamp(created)),
+                gaps: found.gaps.clone(),
             })
         })
         .await

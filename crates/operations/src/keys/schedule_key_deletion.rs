@@ -45,6 +45,8 @@ pub(crate) async fn schedule_key_deletion(
             },
         )
         .await?;
+    service.copy_last_use(changed.allowed.name(), call.deadline).await;
+
     let deletion_date = match changed.reply {
         Reply::DeletionScheduled { deletion_date } => deletion_date.map(timestamp),
         _ => None,

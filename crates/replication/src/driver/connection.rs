@@ -116,7 +116,7 @@ where
 }
 
 /// Like [`call_any`], but tries the open connection of the heartbeats first. `timeout` applies to all attempts together.
-pub(super) async fn call_promptly<T, Calling>(
+pub(crate) async fn call_promptly<T, Calling>(
     shared: &Shared,
     peer: &PeerRegion,
     timeout: Duration,

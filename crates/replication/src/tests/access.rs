@@ -195,7 +195,10 @@ impl World {
                 is_admitted(receiver.list_aliases(self.empty()).await),
                 self.answers_in_heartbeat(pb::ListAliasesRequest::default()).await,
             ],
-            "`ListKeyRecords`" => vec![is_admitted(receiver.list_key_records(self.empty()).await)],
+            "`ListKeyRecords`, `FindKeyUses`" => vec![
+                is_admitted(receiver.list_key_records(self.empty()).await),
+                is_admitted(receiver.find_key_uses(self.empty()).await),
+            ],
             "`FindKnownKeys`" => {
                 let question = pb::FindKnownKeysRequest {
                     keys: vec![key],

@@ -408,6 +408,7 @@ impl TestRegion {
     pub(super) fn receiver_options(self: &Arc<Self>) -> ReceiverOptions {
         ReceiverOptions {
             forwarded_requests: None,
+            unflushed_uses: None,
             forwarded_kmip: None,
             driver: None,
             status: None,

@@ -415,6 +415,7 @@ fn replication(
         clock: Arc::new(move || clock.now()),
         limits: replication_limits(&running.config),
         forwarded_requests: forwarded_requests.map(|api| api as Arc<dyn ForwardedRequestHandler>),
+        unflushed_uses: Some(Arc::<Service>::clone(service)),
         forwarded_kmip: Some(Arc::new(ForwardedChanges(Arc::clone(service)))),
         driver: Some(running.replication.clone()),
         status: Some(Arc::new(automation)),

@@ -1,6 +1,7 @@
 //! Runs a node from start-up until a stop signal or a fatal error.
 
 use super::last_uses::LastUseFlusher;
+use super::partner_uses::PartnerUseCopier;
 use super::signals::{StopSignals, subscribe_to_hangup};
 use super::start::{StartedNode, adopt_new_data, load_tls, start};
 use super::{
@@ -125,6 +126,14 @@ fn start_recording(running: &Running) -> LastUseFlusher {
         clock.clone(),
         Arc::clone(&running.usage),
     ));
+
+    let partner_uses = PartnerUseCopier {
+        raft: raft.clone(),
+        replication: replication.clone(),
+        clock: clock.clone(),
+        usage: Arc::clone(&running.usage),
+    };
+    tokio::spawn(partner_uses.copy_periodically());
 
     let last_uses = LastUseFlusher {
         raft: raft.clone(),

@@ -44,6 +44,7 @@ pub const fn manages_linked_key(operation: Operation) -> bool {
         operation,
         Operation::CreateKey
             | Operation::ListKeys
+            | Operation::GetKeyLastUsage
             | Operation::DisableKey
             | Operation::EnableKey
             | Operation::ScheduleKeyDeletion

@@ -65,8 +65,9 @@ pub(crate) enum KeysCommand {
     },
     /// Schedule the deletion of a key and its material after a waiting period
     #[command(after_help = "\
-If the key was used in the last 30 days, the command says when, and asks for confirmation on a terminal.
-`kmsctl status` then warns until the key is deleted or the deletion is cancelled.")]
+If the key was used in the last 30 days, or a site that may have used it does not respond, the command says
+so, and asks for confirmation on a terminal. After such a use, `kmsctl status` warns until the key is
+deleted or the deletion is cancelled.")]
     ScheduleDeletion {
         /// Key ID or key ARN
         key: String,
@@ -334,18 +335,18 @@ async fn last_usage(session: &Session, key: &str) -> Result<(), Failure> {
         key_id: key.to_owned(),
     };
     let value = json::of(&session.kms()?.call(request).await?);
-    output::print(session.format(), &value, || last_usage_table(&value))
+    output::print_with_gaps(session.format(), &value, || last_usage_table(&value))
 }
 
-/// Formats a key's last use as a table, showing `never` for an unused key.
+/// Formats a key's last use as a table. It says `never` only if every site has responded.
 fn last_usage_table(response: &Value) -> String {
-    let mut response = response.clone();
-    let time = &response["KeyLastUsage"]["Timestamp"];
-    response["LastUsed"] = if time.is_null() {
-        "never".into()
-    } else {
-        time.clone()
+    let last_used = match &response["KeyLastUsage"]["Timestamp"] {
+        Value::Null if pages::rows(response, "Gaps").is_empty() => "never".into(),
+        Value::Null => "unknown".into(),
+        time => time.clone(),
     };
+    let mut response = response.clone();
+    response["LastUsed"] = last_used;
     output::record(&response, LAST_USAGE)
 }
 
@@ -374,24 +375,29 @@ async fn update_description(session: &Session, key: &str, description: &str) -> 
     output::done(session.format(), &format!("updated the description of {key}"))
 }
 
-/// Describes the key's last use, if that is recent. A caller may delete a key without being allowed to read its last
-/// use, and a stand-in does not know it, so a failure stops nothing.
+/// Describes the key's last use, if that is recent or may be. A caller may delete a key without being allowed to read
+/// its last use, so a failure stops nothing.
 async fn recent_use(session: &Session, key: &str) -> Option<String> {
     let request = GetKeyLastUsageRequest {
         key_id: key.to_owned(),
     };
-    let usage = session.kms().ok()?.call(request).await.ok()?.key_last_usage?;
-    let at = usage.timestamp?;
+    let response = session.kms().ok()?.call(request).await.ok()?;
+    let usage = response.key_last_usage.unwrap_or_default();
 
-    let age_s = jiff::Timestamp::now().as_second().saturating_sub(at.seconds);
-    (age_s <= i64::from(RECENT_USE_DAYS) * DAY_S).then(|| {
-        format!(
-            "{key} was last used at {}, for {}. Its callers will be refused at once, and its data cannot be \
-             decrypted after the waiting period.",
+    let recent_since = jiff::Timestamp::now().as_second() - i64::from(RECENT_USE_DAYS) * DAY_S;
+    let finding = match usage.timestamp.filter(|at| at.seconds >= recent_since) {
+        Some(at) => format!(
+            "was last used at {}, for {}",
             json::time(at.seconds, 0),
             usage.operation.unwrap_or_default()
-        )
-    })
+        ),
+        None if response.gaps.is_empty() => return None,
+        None => format!("may be in use: {}", response.gaps.join("; ")),
+    };
+    Some(format!(
+        "{key} {finding}. Its callers will be refused at once, and its data cannot be decrypted after the \
+         waiting period."
+    ))
 }
 
 async fn schedule_deletion(

@@ -7,22 +7,11 @@ import { h } from "../../shared/dom.js";
 import { count } from "../../shared/format.js";
 import { field, form, input } from "../../shared/forms.js";
 import { href, navigate, refresh } from "../../shared/router.js";
-import {
-  badge,
-  button,
-  card,
-  errorView,
-  linkButton,
-  load,
-  notice,
-  page,
-  time,
-  toast,
-} from "../../shared/ui.js";
+import { badge, button, card, errorView, linkButton, load, notice, page, toast } from "../../shared/ui.js";
 import { kms, session } from "../api.js";
 import { call, commandsOf, loadKey } from "./calls.js";
 import { isPendingDeletion, partnersOf, regionsOf, shortAlias } from "./model.js";
-import { chips, crumbsBelow, regionLink } from "./parts.js";
+import { chips, crumbsBelow, readLastUse, regionLink } from "./parts.js";
 import { disableKey } from "./state-changes.js";
 
 /** A key that was used within this many days is probably still needed. */
@@ -43,10 +32,9 @@ function finding(needsReview, detail) {
  * @param {string} region
  */
 async function lastUseFinding({ KeyId }, region) {
-  const use = (await kms("GetKeyLastUsage", { KeyId }, { region })).KeyLastUsage;
-  if (!use?.Timestamp) return finding(false, "Never used");
-  const recent = Date.now() / 1000 - use.Timestamp < RECENT_DAYS * 86_400;
-  return finding(recent, [`${use.Operation}, `, time(use.Timestamp, { relative: true })]);
+  const { at = 0, isComplete, view } = await readLastUse(KeyId, region);
+  const isRecent = Date.now() / 1000 - at < RECENT_DAYS * 86_400;
+  return finding(isRecent || !isComplete, view);
 }
 
 /** @param {Key} key */
@@ -91,7 +79,7 @@ function dependencies(key) {
                   others.map((region) => regionLink(region, href(["keys", key.id]))),
                 )
               : partners
-                ? `Deleted with this key in ${partners}. Calls that were served there do not count as its last use.`
+                ? `Deleted with this key in ${partners}.`
                 : "None",
           ),
     },

@@ -143,15 +143,27 @@ export function toContext(pairs) {
 }
 
 /**
- * Shows the last cryptographic use of one copy of a key.
+ * Reads the last cryptographic use of one copy of a key. `isComplete` is false if a site may know of a later one.
  * @param {string} KeyId
  * @param {string} [region]
- * @returns {Promise<Child>}
+ * @returns {Promise<{ at?: number, isComplete: boolean, view: Child }>}
+ */
+export async function readLastUse(KeyId, region) {
+  const { KeyLastUsage: use, Gaps = [] } = await kms("GetKeyLastUsage", { KeyId }, { region });
+  const isComplete = Gaps.length === 0;
+  const known = use?.Timestamp
+    ? h("span", {}, `${use.Operation}, `, time(use.Timestamp, { relative: true }))
+    : none(isComplete ? "Never used" : "Unknown");
+  const gaps = Gaps.map((gap) => h("div", { class: "small muted" }, `${gap}.`));
+  return { at: use?.Timestamp, isComplete, view: [known, gaps] };
+}
+
+/**
+ * @param {string} KeyId
+ * @param {string} [region]
  */
 export async function lastUse(KeyId, region) {
-  const use = (await kms("GetKeyLastUsage", { KeyId }, { region })).KeyLastUsage;
-  if (!use?.Timestamp) return none("Never used");
-  return h("span", {}, `${use.Operation}, `, time(use.Timestamp, { relative: true }));
+  return (await readLastUse(KeyId, region)).view;
 }
 
 /**

@@ -64,7 +64,7 @@ export function disableKey(key) {
         "Copies in other regions stay enabled, unless you choose them or they are linked to this one.",
       ),
     others.boxes,
-    facts([["Last use in this region", load(() => lastUse(key.KeyId), { compact: true })]]),
+    facts([["Last use", load(() => lastUse(key.KeyId), { compact: true })]]),
   );
 }
 
