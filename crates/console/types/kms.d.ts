@@ -114,6 +114,7 @@ export interface KeyMetadata {
   CurrentKeyMaterialId?: string;
   OutageProtection?: string;
   PartnerCopies?: PartnerCopies;
+  DescribedBy?: string;
 }
 
 export interface PartnerCopies {

@@ -64,6 +64,7 @@ pub fn key_metadata(state: &State, key: &Key, arn: &KeyArn) -> v1::KeyMetadata {
         multi_region: Some(copies.is_some()),
         multi_region_configuration: copies.map(|m| configuration(m, arn)),
         outage_protection: None,
+        described_by: None,
         partner_copies: partner_copies(key),
         pending_deletion_window_in_days: if awaits_replicas {
             deletion.and_then(|d| i32::try_from(d.pending_window_days).ok())

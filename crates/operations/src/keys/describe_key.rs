@@ -43,6 +43,7 @@ pub(crate) async fn describe_key(
             .as_ref()
             .is_some_and(|key| key.region == addressed.as_str());
         copies.multi_region_key_type = if is_primary { "PRIMARY" } else { "REPLICA" }.to_owned();
+        metadata.described_by = Some(service.region.to_string());
     }
     Ok(v1::DescribeKeyResponse { key_metadata })
 }

@@ -167,6 +167,7 @@ pub(crate) const KEY: &[Column] = &[
     ("primary region", "/MultiRegionConfiguration/PrimaryKey/Region"),
     ("replica regions", "/ReplicaRegions"),
     ("protected", "/Protected"),
+    ("described by stand-in", "/DescribedBy"),
 ];
 
 const LIST: &[Column] = &[("KEY ID", "/KeyId"), ("ARN", "/KeyArn")];

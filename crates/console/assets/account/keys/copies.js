@@ -6,7 +6,7 @@
 import { ApiError, messageOf, ResolvableError } from "../../shared/errors.js";
 import { checkbox } from "../../shared/forms.js";
 import { consoleUrl, kms, regions, session } from "../api.js";
-import { call, hasCode, policyOf, settle } from "./calls.js";
+import { call, describeKey, hasCode, policyOf, settle } from "./calls.js";
 import { regionsOf } from "./model.js";
 import { fitPolicy, isSamePolicy } from "./policy-text.js";
 
@@ -17,6 +17,17 @@ import { fitPolicy, isSamePolicy } from "./policy-text.js";
  */
 export function keyIn(key, region) {
   return key.arn.replace(`:${session().region}:`, `:${region}:`);
+}
+
+/**
+ * Describes the copy in `region`. A stand-in's description is rejected, because that copy may have changed since.
+ * @param {string} KeyId
+ * @param {string} [region]
+ */
+export async function describeCopy(KeyId, region = session().region) {
+  const metadata = await describeKey(KeyId, { region });
+  if (!metadata.DescribedBy) return metadata;
+  throw new ApiError("CopyUnavailable", `${region} does not respond, so the state of its copy is unknown.`);
 }
 
 /**

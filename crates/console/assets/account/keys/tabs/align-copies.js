@@ -11,8 +11,8 @@ import { diffView } from "../../../shared/policy-diff.js";
 import { refresh } from "../../../shared/router.js";
 import { notice, toast } from "../../../shared/ui.js";
 import { session } from "../../api.js";
-import { aliasesOf, call, commandsOf, describeKey, policyOf, settle, tagsOf } from "../calls.js";
-import { keyIn, otherRegionsOf, policyIn, policyStep } from "../copies.js";
+import { aliasesOf, call, commandsOf, policyOf, settle, tagsOf } from "../calls.js";
+import { describeCopy, keyIn, otherRegionsOf, policyIn, policyStep } from "../copies.js";
 import { aliasStep, Plan } from "../plan.js";
 import { isSamePolicy, withoutDeleted } from "../policy-text.js";
 
@@ -27,7 +27,7 @@ import { isSamePolicy, withoutDeleted } from "../policy-text.js";
  */
 const CHANGES = {
   async state(key, KeyId, region) {
-    const [here, there] = await Promise.all([describeKey(key.KeyId), describeKey(KeyId, { region })]);
+    const [here, there] = await Promise.all([describeCopy(key.KeyId), describeCopy(KeyId, region)]);
     if (here.KeyState === there.KeyState) return [];
     if (![here, there].every(({ KeyState }) => ["Enabled", "Disabled"].includes(KeyState))) {
       throw new Error(

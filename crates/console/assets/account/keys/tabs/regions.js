@@ -12,17 +12,8 @@ import { href, refresh } from "../../../shared/router.js";
 import { table } from "../../../shared/table.js";
 import { badge, button, card, codeBlock, errorView, load, notice, toast } from "../../../shared/ui.js";
 import { regions } from "../../api.js";
-import {
-  aliasesOf,
-  call,
-  commandsOf,
-  confirmChange,
-  describeKey,
-  policyOf,
-  settle,
-  tagsOf,
-} from "../calls.js";
-import { keyIn, policyIn, requireSessionIn } from "../copies.js";
+import { aliasesOf, call, commandsOf, confirmChange, policyOf, settle, tagsOf } from "../calls.js";
+import { describeCopy, keyIn, policyIn, requireSessionIn } from "../copies.js";
 import { regionsOf } from "../model.js";
 import { chips, lastUse, none, regionLink, shortId, stateBadge } from "../parts.js";
 import { aliasStep, Plan, replicaStep } from "../plan.js";
@@ -38,7 +29,7 @@ import { copiesDiagram } from "./copies-diagram.js";
 function readCopy(KeyId, region) {
   return {
     region,
-    metadata: describeKey(KeyId, { region }),
+    metadata: describeCopy(KeyId, region),
     aliases: aliasesOf(KeyId, { region }),
     policy: policyOf(KeyId, region),
     tags: tagsOf(KeyId, region),
@@ -154,7 +145,8 @@ export function regionsTab(key) {
       {
         title: "Comparison",
         description:
-          "Each copy has its own state, aliases, policy and tags, unless an operator has linked the key.",
+          "Each copy has its own state, aliases, policy and tags, unless an operator has linked the key. " +
+          "Regions that stand in for each other share the last use.",
         actions: replicas.length > 0 && button("Apply to all regions", () => alignCopies(key)),
         flush: true,
       },
