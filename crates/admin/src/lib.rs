@@ -30,6 +30,7 @@ mod key_overrides;
 mod key_stores;
 mod kmip;
 mod link_key;
+mod list_key_inventory;
 mod list_wrapping_keys;
 mod membership;
 mod protection;

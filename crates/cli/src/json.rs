@@ -221,6 +221,7 @@ mod tests {
         "IssuingCa",
         "Key",
         "KeyFile",
+        "LastUse",
         "LastUsed",
         "LaterLines",
         "Lines",

@@ -359,6 +359,11 @@ export interface Reads {
   LostRevocations: [Nothing, { Revocations: LostRevocation[]; Count: number }];
   MergedChanges: [Nothing, { MergedChanges: MergedChange[]; Count: number }];
   WrappingKeys: [Nothing, { WrappingKeys: { Id: string; State: string; ReferenceCount: number }[] }];
+  Rehearsals: [{ Limit: number }, { Rehearsals: Rehearsal[]; Gaps: string[]; Truncated: boolean }];
+  Inventory: [
+    { Region: string; AccountId?: string; Limit: number; Marker?: string },
+    { Keys: InventoryKey[]; NextMarker?: string; Gaps: string[]; Regions: string[] },
+  ];
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
   AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];
   Readiness: [{ Regions: { Lost: string; To: string }; ToContext: string }, Readiness];
@@ -435,6 +440,42 @@ export interface Progress {
   Description: { Title: string; Facts: [string, string][]; Effect: string };
   Result?: unknown;
   Error?: Failure;
+}
+
+export interface InventoryKey {
+  KeyArn: string;
+  Region: string;
+  AccountId: string;
+  KeyId: string;
+  Aliases: string[];
+  Tags: Record<string, string>;
+  Description: string;
+  KeyState: string;
+  KeySpec: string;
+  KeyUsage: string;
+  Origin: string;
+  OutageProtection?: string;
+  CreationDate: string;
+  /** The time, "never" or "unknown". */
+  LastUse: string;
+  LastUsedAt?: string;
+  LastOperation?: string;
+  LastUseComplete: boolean;
+  ValidTo?: string;
+  DeletionDate?: string;
+}
+
+export interface Rehearsal {
+  Time: string;
+  Region: string;
+  Outcome: "restored" | "failed";
+  Keys: number | null;
+  LogIndex: number | null;
+  Backup: string;
+  BackupTime: string;
+  DurationMs: number;
+  Problem: string | null;
+  EventId: string;
 }
 
 export interface KmipObject {

@@ -1,5 +1,6 @@
 //! The ordinary keys of a protected account, in two sites with a witness.
 
+mod answers;
 mod approvals;
 mod credentials;
 mod dismissal;

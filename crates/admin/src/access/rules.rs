@@ -74,6 +74,7 @@ rules! {
     EvaluateAccessSamples: Auditor;
     ListAccessSamples: Auditor;
     ListAuditArchive: Auditor;
+    ListKeyInventory: Auditor;
     ListLostRevocations: Auditor;
     ReadAuditArchive: Auditor;
     ReadAuditTrail: Auditor;

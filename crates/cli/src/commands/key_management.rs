@@ -2,6 +2,7 @@
 
 pub(crate) mod aliases;
 pub(crate) mod import;
+pub(crate) mod inventory;
 pub(crate) mod keys;
 pub(crate) mod rotation;
 pub(crate) mod tags;

@@ -209,6 +209,7 @@ impl Admin for Service {
         adopt_backup_store: admin::AdoptBackupStoreRequest => admin::AdoptBackupStoreResponse,
         recover_key: admin::RecoverKeyRequest => admin::RecoverKeyResponse,
         list_backups: admin::ListBackupsRequest => admin::ListBackupsResponse,
+        list_key_inventory: admin::ListKeyInventoryRequest => admin::ListKeyInventoryResponse,
         adopt_keys: admin::AdoptKeysRequest => admin::AdoptKeysResponse,
         list_adopted_keys: admin::ListAdoptedKeysRequest => admin::ListAdoptedKeysResponse,
         pause_reading_through: admin::PauseReadingThroughRequest => admin::PauseReadingThroughResponse,

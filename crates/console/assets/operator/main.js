@@ -27,6 +27,7 @@ const ROUTES = [
   { path: "/kmip", load: async () => (await import("./kmip.js")).kmipPage },
   { path: "/audit", load: async () => (await import("./audit.js")).auditPage },
   { path: "/verification", load: async () => (await import("./verification.js")).verificationPage },
+  { path: "/inventory", load: async () => (await import("./inventory.js")).inventoryPage },
   { path: "/readiness", load: async () => (await import("./readiness.js")).readinessPage },
   { path: "/failover", load: async () => (await import("./failover.js")).failoverPage },
   { path: "/failover/result", load: async () => (await import("./failover/result.js")).resultPage },
@@ -58,6 +59,7 @@ const NAVIGATION = [
     links: [
       { label: "Search", path: "/audit", icon: "search" },
       { label: "Verification", path: "/verification", icon: "shield" },
+      { label: "Key inventory", path: "/inventory", icon: "list" },
     ],
   },
   {

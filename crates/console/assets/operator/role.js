@@ -6,11 +6,16 @@ export function isOperator() {
   return settings.Role === "operator";
 }
 
+export function mayAudit() {
+  return settings.Role !== "viewer";
+}
+
 /**
  * Whether the role may use a page.
  * @param {string} path
  */
 export function mayOpen(path) {
+  if (path === "/inventory") return mayAudit();
   if (/^\/(failover|failback)/.test(path)) return isOperator();
   return settings.Role !== "viewer" || !/^\/(audit|readiness|verification)/.test(path);
 }

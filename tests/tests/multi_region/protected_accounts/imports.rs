@@ -24,7 +24,7 @@ impl Sites {
         Ok(ImportedKey { arn, decrypt })
     }
 
-    async fn import(&self, route: Route, key: &str, material: &[u8]) -> anyhow::Result<Value> {
+    pub(super) async fn import(&self, route: Route, key: &str, material: &[u8]) -> anyhow::Result<Value> {
         let call = async |operation: &str, request: Value| self.call(route, operation, request).await;
         Box::pin(import_over_http(call, key, material)).await
     }

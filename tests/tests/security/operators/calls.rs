@@ -54,6 +54,7 @@ const FOR_AUDITORS: &[&str] = &[
     "EvaluateAccessSamples",
     "ListAccessSamples",
     "ListAuditArchive",
+    "ListKeyInventory",
     "ListLostRevocations",
     "ReadAuditArchive",
     "ReadAuditTrail",

@@ -61,6 +61,7 @@ pub(super) enum Read {
     /// The changes that this site applied without a decision when another returned.
     MergedChanges {},
     WrappingKeys {},
+    Inventory(crate::commands::key_management::inventory::PageQuery),
     Accounts {
         marker: Option<String>,
     },
@@ -159,6 +160,7 @@ impl Read {
                 json!({ "MergedChanges": response["MergedChanges"], "Count": response["MergedChangeCount"] })
             }
             Self::WrappingKeys {} => query(session, ListWrappingKeysRequest {}).await?,
+            Self::Inventory(query) => query.run(session).await?,
             Self::Accounts { marker } => query(session, ListAccountsRequest { limit, marker }).await?,
             Self::AccessKeys { account_id, marker } => {
                 let request = ListAccessKeysRequest {

@@ -12,6 +12,7 @@ use kms_proto::kms::v1::{
 };
 use serde_json::Value;
 
+use super::inventory::Inventory;
 use crate::commands::key_stores::optional_id_of;
 use crate::commands::multi_region::wait::describe;
 use crate::confirm::confirm;
@@ -41,7 +42,9 @@ pub(crate) enum KeysCommand {
         #[command(flatten)]
         page: Page,
     },
-    /// Show a key's last successful cryptographic operation in this region
+    /// List the keys of all accounts and regions, with their aliases, tags, protection, last use and dates
+    Inventory(Inventory),
+    /// Show a key's last successful cryptographic operation, in this region or at a stand-in
     LastUsage {
         /// Key ID or key ARN
         key: String,
@@ -213,6 +216,7 @@ impl KeysCommand {
                 output::print(session.format(), &value, || table(&value["KeyMetadata"]))
             }
             Self::List { details, page } => list(session, *details, page).await,
+            Self::Inventory(inventory) => Box::pin(inventory.run(session)).await,
             Self::LastUsage { key } => last_usage(session, key).await,
             Self::Enable { key } => enable(session, key).await,
             Self::Disable { key } => disable(session, key).await,

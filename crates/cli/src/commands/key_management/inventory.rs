@@ -1,0 +1,209 @@
+//! `kmsctl keys inventory`: the keys of all accounts and regions, printed one page at a time.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::Args;
+use kms_proto::admin::v1::{InventoryKey, ListKeyInventoryRequest, ListKeyInventoryResponse};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::exit_code::ExitCode;
+use crate::failure::Failure;
+use crate::json;
+use crate::output::Column;
+use crate::output::report::{Report, ReportArgs};
+use crate::session::Session;
+use crate::session::cluster_sites::ClusterSite;
+
+/// The time limit of one page, for which a node may wait for its members and its partners.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+const TABLE: &[Column] = &[
+    ("REGION", "/Region"),
+    ("ACCOUNT", "/AccountId"),
+    ("KEY ID", "/KeyId"),
+    ("ALIASES", "/Aliases"),
+    ("STATE", "/KeyState"),
+    ("IN AN OUTAGE", "/OutageProtection"),
+    ("LAST USE", "/LastUse"),
+    ("EXPIRES", "/ValidTo"),
+    ("DELETION", "/DeletionDate"),
+    ("TAGS", "/Tags"),
+];
+
+/// The console's export has the same columns.
+const CSV: &[Column] = &[
+    ("Region", "/Region"),
+    ("Account", "/AccountId"),
+    ("Key ARN", "/KeyArn"),
+    ("Aliases", "/Aliases"),
+    ("Tags", "/Tags"),
+    ("Description", "/Description"),
+    ("State", "/KeyState"),
+    ("Spec", "/KeySpec"),
+    ("Usage", "/KeyUsage"),
+    ("Origin", "/Origin"),
+    ("In an outage", "/OutageProtection"),
+    ("Created", "/CreationDate"),
+    ("Last use", "/LastUse"),
+    ("Last operation", "/LastOperation"),
+    ("Last use is complete", "/LastUseComplete"),
+    ("Expires", "/ValidTo"),
+    ("Deletion", "/DeletionDate"),
+];
+
+/// Arguments of `kmsctl keys inventory`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+It needs the role auditor or operator, and lists every region unless you select a context. While a site is
+down, a stand-in lists its protected keys. The command names whatever is missing, on standard error or in
+the JSON member Gaps.
+
+Examples:
+  kmsctl keys inventory --csv > keys.csv
+  kmsctl -c us-east-1 keys inventory --account 111122223333")]
+pub(crate) struct Inventory {
+    /// Only the keys of this account
+    #[arg(long, value_name = "ACCOUNT_ID")]
+    account: Option<String>,
+    #[command(flatten)]
+    report: ReportArgs,
+}
+
+/// A listing in progress.
+struct Listing<'a> {
+    sites: Vec<ClusterSite>,
+    account: Option<String>,
+    report: Report<'a>,
+    gaps: BTreeSet<String>,
+    /// The regions that the sites have named so far.
+    regions: BTreeSet<String>,
+}
+
+impl Inventory {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let columns = if self.report.csv { CSV } else { TABLE };
+        let mut listing = Listing {
+            report: Report::new(session.format(), self.report, "Keys", columns)?,
+            sites: session.cluster_sites(TIMEOUT)?,
+            account: self.account.clone(),
+            gaps: BTreeSet::new(),
+            regions: BTreeSet::new(),
+        };
+
+        match listing.sites.first() {
+            Some(selected) if session.selects_context_or_node() => {
+                let region = selected.name.clone();
+                listing.list_region(&region).await?;
+            }
+            _ => listing.list_cluster().await?,
+        }
+        listing.report.finish(&Vec::from_iter(listing.gaps), Map::new())
+    }
+}
+
+impl Listing<'_> {
+    async fn list_cluster(&mut self) -> Result<(), Failure> {
+        // Any site knows the paired regions. Only its partners know a retired one, which a later page then names.
+        self.fetch(ListKeyInventoryRequest {
+            account_id: self.account.clone(),
+            limit: Some(1),
+            ..Default::default()
+        })
+        .await?;
+
+        let mut listed = BTreeSet::new();
+        while let Some(region) = self.regions.difference(&listed).next().cloned() {
+            match self.list_region(&region).await {
+                Ok(()) => {}
+                Err(failure @ Failure::Local { .. }) => return Err(failure),
+                Err(failure) => {
+                    self.gaps
+                        .insert(format!("keys of {region} are missing: {failure}"));
+                }
+            }
+            listed.insert(region);
+        }
+        Ok(())
+    }
+
+    async fn list_region(&mut self, region: &str) -> Result<(), Failure> {
+        self.sites.sort_by_key(|site| site.name != region);
+
+        let mut marker = None;
+        loop {
+            let request = ListKeyInventoryRequest {
+                region: Some(region.to_owned()),
+                account_id: self.account.clone(),
+                limit: None,
+                marker,
+            };
+            let page = self.fetch(request).await?;
+            self.report.rows(&Vec::from_iter(page.keys.iter().map(row)))?;
+            self.gaps.extend(page.gaps);
+
+            marker = page.next_marker;
+            if marker.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Asks the sites in turn, and returns the first failure if none answers. The one that does moves to the front, so
+    /// that a site which is down delays only one page.
+    async fn fetch(&mut self, request: ListKeyInventoryRequest) -> Result<ListKeyInventoryResponse, Failure> {
+        let mut first_failure = None;
+        for (index, site) in self.sites.iter().enumerate() {
+            match site.connection.call(request.clone()).await {
+                Ok(page) => {
+                    self.sites[..=index].rotate_right(1);
+                    self.regions.extend(page.regions.iter().cloned());
+                    return Ok(page);
+                }
+                // The role is the same at every site.
+                Err(failure) if failure.exit_code() == ExitCode::Denied => return Err(failure),
+                Err(failure) => first_failure.get_or_insert(failure),
+            };
+        }
+        Err(first_failure.unwrap_or(Failure::Incomplete("Keys")))
+    }
+}
+
+/// Returns the JSON of a key, with the summary `LastUse`.
+fn row(key: &InventoryKey) -> Value {
+    let mut row = json::of(key);
+    row["LastUse"] = match key.last_used_at {
+        Some(at) => json::time(at.seconds, at.nanos).into(),
+        None if key.last_use_complete => "never".into(),
+        None => "unknown".into(),
+    };
+    row
+}
+
+/// The console's request for a page of the keys of `region`, which may be a partner of the site that it asks.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(crate) struct PageQuery {
+    region: String,
+    account_id: Option<String>,
+    limit: u32,
+    marker: Option<String>,
+}
+
+impl PageQuery {
+    pub(crate) async fn run(self, session: &Session) -> Result<Value, Failure> {
+        let request = ListKeyInventoryRequest {
+            region: Some(self.region),
+            account_id: self.account_id,
+            limit: Some(self.limit),
+            marker: self.marker,
+        };
+        let mut page = session.admin(TIMEOUT)?.call(request).await?;
+        let rows: Value = page.keys.drain(..).map(|key| row(&key)).collect();
+
+        let mut value = json::of(&page);
+        value["Keys"] = rows;
+        Ok(value)
+    }
+}
