@@ -126,3 +126,6 @@ pub const RECENT_USE_DAYS: u32 = 30;
 
 /// The description of the keys that `kmsctl disaster drill` uses and then deletes. Nothing needs them afterwards.
 pub const DRILL_KEY_DESCRIPTION: &str = "disaster drill";
+
+/// The `eventName` under which the audit trail records a rehearsal of a restore.
+pub const REHEARSAL_EVENT: &str = "RehearseRestore";

@@ -159,7 +159,10 @@ fn start_region_tasks(running: &Running, effects: mpsc::Receiver<EmittedEffect>)
     if let Some(backups) = running.backups.clone() {
         // Calls wait for this check, even those that bring the region to the floor.
         tokio::spawn(Arc::clone(&backups).check_after_start());
-        spawn_at_floor(raft, backups.run(running.store_health.clone()));
+        spawn_at_floor(
+            raft,
+            backups.run(running.store_health.clone(), Arc::clone(&running.audit)),
+        );
     }
 
     // This task outlives the leader's duties, because entries are applied until the node has shut down.

@@ -119,7 +119,7 @@ impl Audit {
         }
     }
 
-    fn admin_event(&self, name: &'static str) -> Event<'static> {
+    pub(super) fn admin_event(&self, name: &'static str) -> Event<'static> {
         // The id starts with the time of writing, which is where a search looks for it.
         let id = event_id(self.clock.now().0);
         Event {

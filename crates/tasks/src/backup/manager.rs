@@ -24,6 +24,7 @@ use kms_platform::tls::NodeDialler;
 use kms_proto::admin::v1::BackupChecks;
 use kms_raft::View;
 use kms_seal::Seal;
+use kms_service::audit::Audit;
 use metrics::gauge;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -175,13 +176,13 @@ impl Backups {
     }
 
     /// Creates backups when they are due, archives the log, checks both, and deletes old files.
-    pub fn run(self: Arc<Self>, health: StoreHealth) -> BoxFuture<'static, ()> {
+    pub fn run(self: Arc<Self>, health: StoreHealth, audit: Arc<Audit>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             tokio::join!(
                 Box::pin(schedule::run(&self, &health)),
                 Box::pin(archiver::run(&self, &health)),
                 Box::pin(inspection::run(&self, &health)),
-                Box::pin(rehearsal::run(&self)),
+                Box::pin(rehearsal::run(&self, &audit)),
                 Box::pin(seal_changes::run(&self)),
                 Box::pin(self.prune_segments_periodically()),
                 self.measure(),

@@ -5,6 +5,7 @@ use super::findings::{Cause, lock};
 use super::schedule::retry_delay;
 use super::{Backup, BackupCreator, BackupStore, Backups, ContentsError, StoreError, background, replay};
 use kms_object_store::Patience;
+use kms_service::audit::{Audit, Rehearsal, Rehearsed};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -19,7 +20,7 @@ const PATIENCE: Patience = Patience {
 };
 
 /// Rehearses when the node becomes the leader, after each full backup, and at the configured interval.
-pub(super) async fn run(backups: &Backups) {
+pub(super) async fn run(backups: &Backups, audit: &Audit) {
     let mut last: Option<(jiff::Timestamp, Instant)> = None;
     let mut failures = 0;
     loop {
@@ -46,14 +47,22 @@ pub(super) async fn run(backups: &Backups) {
         // However large the region is, repeated rehearsals take at most half of the time.
         let pause = pause.min(backups.rehearsal_interval).max(began.elapsed());
         last = Some((base.file.time, Instant::now() + pause));
+
+        let rehearsal = Rehearsal {
+            backup: base.file.location.to_string(),
+            backup_time: base.file.time,
+            duration: began.elapsed(),
+            outcome: result.as_ref().copied().map_err(ToString::to_string),
+        };
         record(backups, base, result);
+        audit.record_rehearsal(&rehearsal).await;
     }
 }
 
-fn record(backups: &Backups, base: Backup, result: Result<(), StoreError>) {
+fn record(backups: &Backups, base: Backup, result: Result<Rehearsed, StoreError>) {
     let mut failure = None;
     match result {
-        Ok(()) => {
+        Ok(_) => {
             tracing::info!(backup = %base.file.location, "a rehearsal has proved that the region can be restored");
             lock(&backups.memory).proof = Some((base, Instant::now()));
             backups.must_prune.store(true, Ordering::Relaxed);
@@ -64,10 +73,13 @@ fn record(backups: &Backups, base: Backup, result: Result<(), StoreError>) {
     backups.findings.set(Cause::RehearsalFailed, failure);
 }
 
-async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<(), StoreError> {
+async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<Rehearsed, StoreError> {
     #[cfg(feature = "faults")]
     if kms_platform::faults::skips_rehearsals() {
-        return Ok(());
+        return Ok(Rehearsed {
+            log_index: 0,
+            keys: 0,
+        });
     }
     let store = BackupStore::open(&backups.config)?.with_patience(PATIENCE);
     let creator = backups.creator.clone();
@@ -84,7 +96,11 @@ async fn rehearse_in_background(backups: &Backups, base: Backup) -> Result<(), S
     })
 }
 
-async fn rehearse(store: &BackupStore, creator: &BackupCreator, base: &Backup) -> Result<(), ContentsError> {
+async fn rehearse(
+    store: &BackupStore,
+    creator: &BackupCreator,
+    base: &Backup,
+) -> Result<Rehearsed, ContentsError> {
     let view = creator.raft.view();
     store
         .await_segments(
@@ -113,6 +129,9 @@ async fn rehearse(store: &BackupStore, creator: &BackupCreator, base: &Backup) -
             "{} does not carry the {seal}",
             base.file.location
         ))),
-        None => Ok(()),
+        None => Ok(Rehearsed {
+            log_index: replayed.last_index,
+            keys: contents.state().key_count(),
+        }),
     }
 }
