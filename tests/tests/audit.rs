@@ -6,6 +6,7 @@ mod former_nodes;
 mod key_history;
 mod leaks;
 mod lost_records;
+mod rehearsals;
 mod searching;
 mod tampering;
 mod unreadable;

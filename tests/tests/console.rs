@@ -3,6 +3,7 @@
 mod account;
 mod browser;
 mod failback;
+mod inventory;
 mod keys;
 mod operator;
 mod stand_in;

@@ -285,6 +285,8 @@ mod tests {
             "pkcs11 --key alias/a --key K=f --socket s --allow-group",
             "keys create --spec RSA_4096 --usage SIGN_VERIFY --origin EXTERNAL",
             "keys last-usage K",
+            "backup rehearsals --since 30d --limit 10 --csv",
+            "keys inventory --account 111122223333 --csv",
             "encrypt K --algorithm RSAES_OAEP_SHA_256",
             "decrypt --key K --algorithm RSAES_OAEP_SHA_256",
             "re-encrypt --from K --source-algorithm RSAES_OAEP_SHA_1 --to K --destination-algorithm RSAES_OAEP_SHA_256",

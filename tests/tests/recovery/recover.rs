@@ -1,5 +1,6 @@
 //! `kmsctl recover` leads from each disaster back to OK. The operator only starts nodes, and makes the decisions.
 
+mod inventory;
 mod scene;
 mod who_did;
 

@@ -11,6 +11,8 @@ import { kmsctl, read } from "./api.js";
 import { keyed, live, liveClock, outdatedNotice, snapshot } from "./parts/live.js";
 import { problemList } from "./parts/problems.js";
 import { backupView, bestNode, expiryView, isServing, regionName } from "./parts/regions.js";
+import { rehearsalsCard } from "./parts/rehearsals.js";
+import { mayAudit } from "./role.js";
 import { completeStatus } from "./status.js";
 
 const RELATED_PROBLEMS =
@@ -46,6 +48,7 @@ export function backupsPage({ signal }) {
         sealsCard(status),
       ];
     }),
+    mayAudit() && rehearsalsCard(),
     card(
       {
         title: "Root and wrapping keys",

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::changes::FailoverPlan;
 use crate::commands::audit::{self, checking};
 use crate::commands::recovery::readiness::Readiness;
-use crate::commands::recovery::{council, disputes, failback, failover, lost_revocations};
+use crate::commands::recovery::{backup, council, disputes, failback, failover, lost_revocations};
 use crate::commands::region::status::connect_to_leader;
 use crate::connection::Rpc;
 use crate::failure::Failure;
@@ -61,6 +61,9 @@ pub(super) enum Read {
     /// The changes that this site applied without a decision when another returned.
     MergedChanges {},
     WrappingKeys {},
+    Rehearsals {
+        limit: u32,
+    },
     Inventory(crate::commands::key_management::inventory::PageQuery),
     Accounts {
         marker: Option<String>,
@@ -160,6 +163,7 @@ impl Read {
                 json!({ "MergedChanges": response["MergedChanges"], "Count": response["MergedChangeCount"] })
             }
             Self::WrappingKeys {} => query(session, ListWrappingKeysRequest {}).await?,
+            Self::Rehearsals { limit } => Box::pin(backup::rehearsals::newest(session, limit)).await?,
             Self::Inventory(query) => query.run(session).await?,
             Self::Accounts { marker } => query(session, ListAccountsRequest { limit, marker }).await?,
             Self::AccessKeys { account_id, marker } => {

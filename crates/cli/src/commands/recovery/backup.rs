@@ -1,6 +1,7 @@
 //! `kmsctl backup`: creates, verifies and requires backups, and recovers keys from them.
 
 mod recover_key;
+pub(crate) mod rehearsals;
 mod store;
 
 use std::fs::File;
@@ -55,6 +56,8 @@ Examples:
 Each restore starts a new history. Its relation to the region is `own`, `ancestor`, `abandoned`, or `other` if it
 may have keys that the region lacks. If no node runs, use `kmsd list-backups`.")]
     List,
+    /// List the rehearsals of a restore, including those that failed, newest first
+    Rehearsals(rehearsals::Rehearsals),
     /// Make the configured folder or bucket the region's backup store, after you have moved or emptied it
     Adopt(store::Adopt),
     /// Bring back a deleted key from the backup store, while the region keeps serving requests
@@ -116,6 +119,7 @@ impl BackupCommand {
             Self::Create { out: Some(out), .. } => create(session, out).await?,
             Self::Create { out: None, .. } => return store(session).await,
             Self::List => return store::list(session).await,
+            Self::Rehearsals(rehearsals) => return Box::pin(rehearsals.run(session)).await,
             Self::Adopt(adopt) => return Box::pin(adopt.run(session)).await,
             Self::RecoverKey(recover) => return Box::pin(recover.run(session)).await,
             Self::Require { setting, yes } => return require(session, setting == "on", *yes).await,
