@@ -1,7 +1,7 @@
 //! Enforces the settings that the addressed region has for its own copy of a multi-Region key. A stand-in allows a call
 //! only if that region, as far as the stand-in knows, would have allowed it too.
 
-use crate::evaluator::evaluate_as;
+use crate::evaluator::{Overrides, evaluate_with};
 use crate::{Decision, Reason, Request, Resource, Verdict};
 use kms_domain::model::key::Key;
 use kms_domain::vocabulary::KeyArn;
@@ -9,7 +9,12 @@ use kms_domain::{Resolved, State};
 use std::sync::Arc;
 
 /// Denies each key whose policy, tags, aliases and grants in the addressed region do not allow the request.
-pub(crate) fn enforce_addressed_settings(state: &State, request: &Request<'_>, decision: &mut Decision) {
+pub(crate) fn enforce_addressed_settings(
+    state: &State,
+    request: &Request<'_>,
+    overrides: Overrides<'_>,
+    decision: &mut Decision,
+) {
     let Some(addressed) = &request.context.addressed_region else {
         return;
     };
@@ -35,7 +40,11 @@ pub(crate) fn enforce_addressed_settings(state: &State, request: &Request<'_>, d
                 resources: vec![Resource::Key(there)],
                 ..*request
             };
-            evaluate_as(state, &request, None, Some(&settings)).verdict == Verdict::Deny
+            let overrides = Overrides {
+                peer_key: Some(&settings),
+                ..overrides
+            };
+            evaluate_with(state, &request, overrides).verdict == Verdict::Deny
         };
 
         // This region's copy of a linked key has the disputes itself.

@@ -1,7 +1,7 @@
 //! Enforces disputed settings. After a failover, a key or an IAM resource can also have the values that a
 //! returning region gave it, and a request must then be allowed with those too.
 
-use crate::evaluator::evaluate_with;
+use crate::evaluator::{Overrides, evaluate_with};
 use crate::key_policy::find_iam_resource;
 use crate::{Caller, Decision, Reason, Request, Resource, Verdict};
 use kms_domain::model::identity::IdentityId;
@@ -11,7 +11,12 @@ use kms_domain::{Guard, State};
 use std::sync::Arc;
 
 /// Turns `decision` into a denial unless the request is also allowed as each returning region had the rows.
-pub(crate) fn enforce_disputes(state: &State, request: &Request<'_>, decision: &mut Decision) {
+pub(crate) fn enforce_disputes(
+    state: &State,
+    request: &Request<'_>,
+    overrides: Overrides<'_>,
+    decision: &mut Decision,
+) {
     let mut evaluated: Vec<Incarnation> = Vec::new();
     while decision.verdict == Verdict::Allow {
         let records = disputed_records(state, request, decision);
@@ -20,7 +25,7 @@ pub(crate) fn enforce_disputes(state: &State, request: &Request<'_>, decision: &
         };
         evaluated.push(author);
 
-        let returned = evaluate_as_returned(state, request, author, records);
+        let returned = evaluate_as_returned(state, request, overrides, author, records);
         decision.verdict = returned.verdict;
         for (reason, other) in decision.reasons.iter_mut().zip(returned.reasons) {
             if !other.allows() {
@@ -40,6 +45,7 @@ pub(crate) fn enforce_disputes(state: &State, request: &Request<'_>, decision: &
 fn evaluate_as_returned(
     state: &State,
     request: &Request<'_>,
+    overrides: Overrides<'_>,
     author: Incarnation,
     mut records: Vec<RecordId>,
 ) -> Decision {
@@ -73,7 +79,7 @@ fn evaluate_as_returned(
             ..request.clone()
         };
 
-        let decision = evaluate_with(&view, &request, None);
+        let decision = evaluate_with(&view, &request, overrides);
         let further = disputed_records(&view, &request, &decision);
         if further.is_empty() {
             return decision;

@@ -4,8 +4,9 @@
 use crate::addressed_region::enforce_addressed_settings;
 use crate::disputes::{enforce_disputes, iam_records, returned_states};
 use crate::facts::{FactCache, RequestFacts};
-use crate::grants::find_grantee;
+use crate::grants::{GranteeNames, find_grantee};
 use crate::guests::{is_allowed_for_guests, stand_in_serves};
+use crate::hypothesis::{Grants, Hypothesis};
 use crate::identity::Identity;
 use crate::key_policy::{find_iam_resource, find_principal};
 use crate::services::ServicePrincipals;
@@ -17,25 +18,40 @@ use kms_domain::model::key::Key;
 use kms_domain::model::peer_keys::PeerKey;
 use kms_domain::vocabulary::{AccessKeyId, AccountId, IamKind, Principal, RegionName};
 use kms_domain::{Guard, Operation, State};
-use kms_policy::{
-    CallerKind, Document, Grantee, Kind, Layer, Policies, ResourcePolicy, Services, SessionArn,
-};
+use kms_policy::{CallerKind, Document, Grantee, Kind, Layer, Policies, ResourcePolicy, Services};
 use std::sync::LazyLock;
 
 /// Evaluates a request against one snapshot of the state. This never fails: a request that cannot be
 /// evaluated is denied.
 pub fn evaluate(state: &State, request: &Request<'_>) -> Decision {
-    let mut decision = evaluate_with(state, request, None);
+    evaluate_assuming(state, request, None)
+}
+
+/// Like [`evaluate`], for a request that may be hypothetical.
+pub(crate) fn evaluate_assuming(
+    state: &State,
+    request: &Request<'_>,
+    hypothesis: Option<&Hypothesis<'_>>,
+) -> Decision {
+    let overrides = Overrides {
+        hypothesis,
+        ..Overrides::default()
+    };
+    let mut decision = evaluate_with(state, request, overrides);
     if state.has_disputes() {
-        enforce_disputes(state, request, &mut decision);
+        enforce_disputes(state, request, overrides, &mut decision);
     }
-    enforce_addressed_settings(state, request, &mut decision);
+    enforce_addressed_settings(state, request, overrides, &mut decision);
     decision
 }
 
 /// Whether the request would be allowed if its key had `key_policy`.
 pub fn would_allow(state: &State, request: &Request<'_>, key_policy: &Document) -> bool {
-    evaluate_with(state, request, Some(key_policy)).verdict == Verdict::Allow
+    let overrides = Overrides {
+        key_policy: Some(key_policy),
+        ..Overrides::default()
+    };
+    evaluate_with(state, request, overrides).verdict == Verdict::Allow
 }
 
 /// Whether any policy that applies to the caller's requests for `key` reads `condition_key`, which must be in
@@ -69,18 +85,18 @@ fn current_policies_read(state: &State, caller: &Caller, key: &Key, condition_ke
     documents.any(|document| document.condition_keys().any(|read| read == condition_key))
 }
 
-/// Evaluates a request. If `key_policy` is given, it replaces the policy of the requested key.
-pub(crate) fn evaluate_with(state: &State, request: &Request<'_>, key_policy: Option<&Document>) -> Decision {
-    evaluate_as(state, request, key_policy, None)
+/// What an evaluation uses in place of the stored rows and the request's values.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Overrides<'a> {
+    /// Replaces the policy of the requested key.
+    pub(crate) key_policy: Option<&'a Document>,
+    /// The request is evaluated in this copy's region, with its aliases and grants.
+    pub(crate) peer_key: Option<&'a PeerKey>,
+    pub(crate) hypothesis: Option<&'a Hypothesis<'a>>,
 }
 
-/// Like [`evaluate_with`]. With `peer_key`, the request is evaluated in that copy's region, with its aliases and grants.
-pub(crate) fn evaluate_as(
-    state: &State,
-    request: &Request<'_>,
-    key_policy: Option<&Document>,
-    peer_key: Option<&PeerKey>,
-) -> Decision {
+/// Evaluates a request with one version of each policy, so without disputes or the addressed region's settings.
+pub(crate) fn evaluate_with(state: &State, request: &Request<'_>, overrides: Overrides<'_>) -> Decision {
     let caller = &request.context.caller;
     let mut depended_on = Guard::default();
     let identity = Identity::of(state, caller, &mut depended_on);
@@ -88,8 +104,9 @@ pub(crate) fn evaluate_as(
     let evaluation = Evaluation {
         state,
         request,
-        key_policy,
-        peer_key,
+        key_policy: overrides.key_policy,
+        peer_key: overrides.peer_key,
+        hypothesis: overrides.hypothesis,
     };
     let mut reasons: Vec<Reason> = match (denial, identity) {
         (Some(denial), _) => request.resources.iter().map(|_| denial).collect(),
@@ -228,6 +245,7 @@ struct Evaluation<'a> {
     request: &'a Request<'a>,
     key_policy: Option<&'a Document>,
     peer_key: Option<&'a PeerKey>,
+    hypothesis: Option<&'a Hypothesis<'a>>,
 }
 
 impl Evaluation<'_> {
@@ -393,6 +411,7 @@ impl Evaluation<'_> {
             aliases: peer_key.map(|copy| &copy.aliases),
             caller: (principal.arn(), id),
             service_names: &services.own,
+            hypothesis: self.hypothesis,
             cache: FactCache::default(),
         };
 
@@ -475,22 +494,17 @@ impl Evaluation<'_> {
             return None;
         }
 
-        let principal = self.request.context.caller.principal();
-        let root = ["arn:aws:iam::", principal.account().as_str(), ":root"].concat();
-        // A grant identifies a session by the id of its role.
-        let session = SessionArn::of(principal.arn()).map(|session| session.with_role(id).to_string());
-        let grantees = match &session {
-            Some(session) => [session.as_str(), id, &root],
-            None => [id, principal.arn(), &root],
-        };
-
+        let names = GranteeNames::new(self.request.context.caller.principal(), id);
         let region = self.peer_key.map(|copy| &copy.region);
-        let grantee = match find_grantee(self.state, self.request, (key.name, region), &grantees)? {
-            named if named == root => Grantee::Account,
-            named if Some(named) == session.as_deref() => Grantee::Session,
-            _ => user_or_role,
+        let named = match self.hypothesis.map_or(Grants::Stored, Hypothesis::grants) {
+            Grants::Stored => find_grantee(self.state, self.request, (key.name, region), &names.all())?,
+            Grants::Only(grant) => names
+                .all()
+                .into_iter()
+                .find(|name| *name == grant.grantee.key())?,
+            Grants::None => return None,
         };
-        Some(grantee)
+        Some(names.kind_of(named).unwrap_or(user_or_role))
     }
 }
 

@@ -4,6 +4,7 @@
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_condition-keys.html>.
 
 use crate::case_insensitive::CaseInsensitiveIndex;
+use crate::hypothesis::Hypothesis;
 use crate::identity::Identity;
 use crate::key_policy::{POLICY_NAME, find_iam_resource};
 use crate::parameters::{constraint_type, reads_boundary};
@@ -18,7 +19,7 @@ use kms_domain::vocabulary::tags::Tags;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_domain::vocabulary::{AliasName, IamKind, KeyOrigin, RegionName, Timestamp};
 use kms_domain::{Operation, State};
-use kms_policy::{Fact, Facts};
+use kms_policy::{Assumptions, Fact, Facts};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
@@ -36,6 +37,7 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) caller: (&'a str, &'a str),
     /// The caller's service principals, if it is a configured service.
     pub(crate) service_names: &'a [String],
+    pub(crate) hypothesis: Option<&'a Hypothesis<'a>>,
     pub(crate) cache: FactCache<'a>,
 }
 
@@ -79,6 +81,10 @@ impl Facts for RequestFacts<'_> {
             Some(("iam", name)) => self.iam_fact(name),
             _ => Fact::Absent,
         }
+    }
+
+    fn assumptions(&self) -> Option<&dyn Assumptions> {
+        Some(self.hypothesis?)
     }
 }
 

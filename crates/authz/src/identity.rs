@@ -163,8 +163,18 @@ pub fn key_names_in_policies<'s>(
     Some(names)
 }
 
+/// Whether the trust policy of a role lets anyone give a session tags.
+pub(crate) fn allows_session_tags(role: &IamResource) -> bool {
+    let trust = role.trust.as_ref().and_then(|trust| trust.document(Kind::Trust));
+    trust.is_some_and(|trust| {
+        trust
+            .allowed_resource_names(&["sts:TagSession".to_owned()])
+            .is_none()
+    })
+}
+
 /// The id of the user, role or identity provider that the caller authenticated as.
-fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
+pub(crate) fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
     match caller {
         // A certificate holder has no policies of its own.
         Caller::Administrator(_) | Caller::Operator(_) | Caller::ProxyStore { .. } => None,
@@ -176,19 +186,28 @@ fn principal_id(state: &State, caller: &Caller) -> Option<IamId> {
 }
 
 /// The name of the policy at `index` in the `documents` of a user or role.
-pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, mut index: usize) -> Option<&'s str> {
+pub(crate) fn policy_name<'s>(state: &'s State, of: &'s IamResource, index: usize) -> Option<&'s str> {
+    policy_at(state, of, index).map(|(name, _)| name)
+}
+
+/// Like [`policy_name`], with the user, role or group that has the policy.
+pub(crate) fn policy_at<'s>(
+    state: &'s State,
+    of: &'s IamResource,
+    mut index: usize,
+) -> Option<(&'s str, &'s IamResource)> {
     let groups = of
         .groups
         .iter()
         .filter_map(|group| Some(&**state.iam_resource(group)?));
     for row in std::iter::once(of).chain(groups) {
         if let Some(name) = row.inline_policies.keys().nth(index) {
-            return Some(name);
+            return Some((name, row));
         }
         index -= row.inline_policies.len();
         if let Some(id) = row.attached_policies.iter().nth(index) {
             let own = state.iam_resource(id).map(|policy| policy.name.as_str());
-            return own.or_else(|| Some(BuiltInPolicy::of(id)?.name));
+            return Some((own.or_else(|| Some(BuiltInPolicy::of(id)?.name))?, row));
         }
         index -= row.attached_policies.len();
     }

@@ -12,6 +12,7 @@
 //! | Submitted, stored and displayed key policies | [`key_policy`] |
 //! | Grants | `grants.rs` |
 //! | Order of evaluation | [`evaluate`]; `kms-policy` for the policies themselves |
+//! | The conditions on which a decision depends | [`permissions()`], `hypothesis.rs` |
 //!
 //! The holder of a certificate from the client CA is an administrator of its account, restricted only by
 //! resource-based policies. Operators administer the region and have no permissions on keys.
@@ -30,9 +31,11 @@ mod evaluator;
 mod facts;
 mod grants;
 mod guests;
+mod hypothesis;
 mod identity;
 pub mod key_policy;
 mod parameters;
+mod permissions;
 mod policy_check;
 mod request;
 mod services;
@@ -40,17 +43,20 @@ mod session;
 mod simulation;
 #[cfg(test)]
 mod tests;
+mod unknown_keys;
 mod web_identity;
 
 pub use authorized::{Authorized, Denied, Ruling, authorize};
 pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};
 pub use evaluator::{evaluate, is_blocked, reads_condition_key, would_allow};
+pub use grants::grants_to;
 pub use guests::{has_copy_in, stand_in_serves};
 pub use identity::key_names_in_policies;
 pub use parameters::{
     ConditionParameter, Parameter, Parameters, condition_parameters, iam_condition_parameter,
 };
+pub use permissions::{Permission, permissions, unmet_conditions};
 pub use policy_check::PolicyChecker;
 pub use request::{Action, Caller, Context, Request, Resource};
 pub use services::ConfiguredServices;

@@ -18,7 +18,7 @@ const STS_ACTIONS: [&str; 4] = [
 ];
 
 /// The claims of a web identity that remain available in the session that it starts.
-const SESSION_CLAIMS: [&str; 3] = ["sub", "aud", "amr"];
+pub(crate) const SESSION_CLAIMS: [&str; 3] = ["sub", "aud", "amr"];
 
 /// Checks policies for the account of a caller.
 pub struct PolicyChecker<'a> {

@@ -1,6 +1,7 @@
 //! The input to authorization: caller, action, resources and request context.
 
-use crate::{ConfiguredServices, Parameters, Session, WebIdentity};
+use crate::{ConfiguredServices, Parameters, Session, WebIdentity, condition_parameters};
+use kms_domain::key_states::{KeyState, verdict};
 use kms_domain::model::grant::Grant;
 use kms_domain::model::identity::{Creator, IdentityId};
 use kms_domain::model::key::KeyName;
@@ -9,7 +10,7 @@ use kms_domain::vocabulary::{
     AccessKeyId, AccountId, AliasName, EncryptionContext, IamId, KeyId, KmipOperation, KmipScope, Principal,
     RegionName, Timestamp,
 };
-use kms_domain::{Guard, Operation, Resolved, State};
+use kms_domain::{Guard, KmsError, Operation, Resolved, State};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -53,6 +54,9 @@ pub enum Caller {
 }
 
 impl Caller {
+    /// The name of a hypothetical session or certificate that stands for all others. No policy can name it.
+    pub const ANY_NAME: &'static str = "<any>";
+
     /// The authenticated principal.
     pub fn principal(&self) -> &Principal {
         match self {
@@ -134,6 +138,44 @@ pub enum Action {
 }
 
 impl Action {
+    /// The actions that are authorized on a key.
+    pub fn on_keys() -> impl Iterator<Item = Self> {
+        let is_on_key = |operation: &Operation| {
+            let has_key_states = verdict(*operation, KeyState::Enabled).is_some();
+            has_key_states && !matches!(operation, Operation::ReEncrypt | Operation::ListAliases)
+        };
+        let operations = Operation::ALL.iter().copied().filter(is_on_key).map(Self::Kms);
+        operations.chain([Self::ReEncryptFrom, Self::ReEncryptTo])
+    }
+
+    /// Finds one of [`Self::on_keys`] by a name such as `kms:Decrypt`, without regard to case.
+    ///
+    /// # Errors
+    /// [`KmsError::Validation`] if there is none.
+    pub fn on_key_named(name: &str) -> Result<Self, KmsError> {
+        let found = Self::on_keys().find(|action| action.to_string().eq_ignore_ascii_case(name));
+        found.ok_or_else(|| {
+            KmsError::Validation(format!(
+                "{name:.64} is not an action on a key; use one such as kms:Decrypt or kms:ReEncryptFrom"
+            ))
+        })
+    }
+
+    /// The operation that defines the condition keys of an action on a key. Both ReEncrypt actions use those of Encrypt.
+    pub const fn key_operation(self) -> Operation {
+        match self {
+            Self::Kms(operation) => operation,
+            _ => Operation::Encrypt,
+        }
+    }
+
+    /// Whether a call for this action on a key has an encryption context.
+    pub fn has_encryption_context(self) -> bool {
+        condition_parameters(self.key_operation())
+            .iter()
+            .any(|(key, ..)| *key == "kms:encryptionalgorithm")
+    }
+
     /// The prefix of the action in policies, such as `kms`.
     pub(crate) const fn service(self) -> &'static str {
         match self {

@@ -1,12 +1,15 @@
 //! Evaluates a hypothetical request with the policies and evaluator used for real requests.
 
 use crate::disputes::{iam_records, returned_states};
+use crate::hypothesis::{Grants, Hypothesis, Open, Premises};
 use crate::identity::{Identity, policy_name};
+use crate::permissions::unmet_in;
 use kms_domain::model::iam::IamResource;
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_domain::{Guard, State};
 use kms_policy::{
-    Caller, CallerKind, Decision, Document, Fact, Facts, Policies, Request, ResourcePolicy, decide,
+    Assumptions, Caller, CallerKind, Decision, Document, Fact, Facts, Layer, Policies, Request,
+    ResourcePolicy, decide,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,6 +90,31 @@ impl<'s> PrincipalPolicies<'s> {
 
     /// Evaluates the request.
     pub fn simulate(&self, simulated: &SimulatedRequest<'_>) -> Decision {
+        self.decide(simulated, None)
+    }
+
+    /// Like [`unmet_conditions`](crate::unmet_conditions), for a simulated request.
+    pub fn unmet_conditions(&self, simulated: &SimulatedRequest<'_>) -> Option<String> {
+        let premises = Premises {
+            open: Open::Unmet,
+            grants: Grants::None,
+            ignores_resource_allows: false,
+        };
+        let mut ways = premises.search(1, |hypothesis| self.decide(simulated, Some(hypothesis)).allowed);
+
+        let unmet = unmet_in(&ways.found.pop()?, |clause| {
+            let own = clause.at.document.checked_sub(simulated.documents.len());
+            match (clause.at.layer, own.and_then(|index| self.policy_name(index))) {
+                (Layer::Resource, _) => "the resource's policy".to_owned(),
+                (Layer::Boundary, _) => "the permissions boundary".to_owned(),
+                (_, Some(name)) => format!("policy {name}"),
+                (_, None) => format!("PolicyInputList.{}", clause.at.document + 1),
+            }
+        });
+        (!unmet.is_empty()).then(|| unmet.join(", and "))
+    }
+
+    fn decide(&self, simulated: &SimulatedRequest<'_>, hypothesis: Option<&Hypothesis<'_>>) -> Decision {
         let documents = simulated
             .documents
             .iter()
@@ -122,7 +150,10 @@ impl<'s> PrincipalPolicies<'s> {
             action: simulated.action,
             resource: simulated.resource,
             owner: owner.or(simulated.resource_owner).unwrap_or(&self.account),
-            facts: &SimulatedFacts(simulated.context),
+            facts: &SimulatedFacts {
+                values: simulated.context,
+                hypothesis,
+            },
         };
         let policies = Policies {
             resource: simulated.resource_policy.map(|document| ResourcePolicy {
@@ -139,14 +170,21 @@ impl<'s> PrincipalPolicies<'s> {
 }
 
 /// The condition key values supplied with a simulated request.
-struct SimulatedFacts<'a>(&'a BTreeMap<String, Vec<String>>);
+struct SimulatedFacts<'a> {
+    values: &'a BTreeMap<String, Vec<String>>,
+    hypothesis: Option<&'a Hypothesis<'a>>,
+}
 
 impl Facts for SimulatedFacts<'_> {
     fn fact(&self, key: &str) -> Fact<'_> {
-        match self.0.get(key).map(Vec::as_slice) {
+        match self.values.get(key).map(Vec::as_slice) {
             None => Fact::Absent,
             Some([one]) => Fact::One(one.into()),
             Some(many) => Fact::Many(many.iter().map(|value| value.as_str().into()).collect()),
         }
+    }
+
+    fn assumptions(&self) -> Option<&dyn Assumptions> {
+        Some(self.hypothesis?)
     }
 }

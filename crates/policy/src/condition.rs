@@ -33,6 +33,8 @@ pub(crate) struct Condition {
     key: String,
     operator: Operator,
     values: Values,
+    /// The key, the operator and the values, as the policy spells them.
+    text: Box<str>,
 }
 
 /// Parses a `Condition` element into one entry per operator and key.
@@ -43,7 +45,7 @@ pub(crate) fn parse(condition: &Json, variables: Variables) -> Result<Vec<Condit
         let operator = Operator::parse(name)?;
         let mut seen = BTreeSet::new();
         for (key, values) in object(keys).map_err(within)? {
-            let condition = Condition::parse(operator, key, values, variables);
+            let condition = Condition::parse((name, operator), key, values, variables);
             let condition = condition.map_err(|malformed| malformed.within(key).within(name))?;
             if !seen.insert(condition.key.clone()) {
                 let why = format!(
@@ -68,13 +70,35 @@ fn object(json: &Json) -> Result<&Members, Malformed> {
     }
 }
 
+/// Formats a value, or a list of them in brackets. Strings are quoted, so that they cannot pass for a sentence.
+fn values_text(values: &Json) -> String {
+    match values {
+        Json::Text(text) => format!("{text:?}"),
+        Json::Number(text) => text.clone(),
+        Json::Bool(value) => value.to_string(),
+        Json::List(values) => format!("[{}]", Vec::from_iter(values.iter().map(values_text)).join(", ")),
+        Json::Null | Json::Object(_) => String::new(),
+    }
+}
+
 impl Condition {
-    fn parse(operator: Operator, key: &str, values: &Json, variables: Variables) -> Result<Self, Malformed> {
+    fn parse(
+        (name, operator): (&str, Operator),
+        key: &str,
+        values: &Json,
+        variables: Variables,
+    ) -> Result<Self, Malformed> {
         Ok(Self {
             key: key_name(key)?,
             operator,
             values: Values::parse(operator.test, values, variables)?,
+            text: format!("{key} {name} {}", values_text(values)).into(),
         })
+    }
+
+    /// The condition for people to read.
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     /// The condition key, in lower case.

@@ -5,11 +5,11 @@
 
 use crate::action::Action;
 use crate::budget::{BudgetExhausted, Context};
-use crate::condition::Truth;
 use crate::principals::PrincipalMatch;
 use crate::statement::{Effect, Statement as Compiled};
 use crate::{
-    CallerKind, Decision, Document, Grantee, Layer, Policies, Reason, Request, ResourcePolicy, Statement,
+    Assumptions, CallerKind, Decision, Document, Grantee, Layer, Policies, Reason, Request, ResourcePolicy,
+    Statement,
 };
 
 /// Decides whether the policies allow a request.
@@ -24,6 +24,7 @@ pub fn decide(request: &Request<'_>, policies: &Policies<'_>) -> Decision {
         policies,
         action: Action::new(request.action),
         context: Context::new(request.facts),
+        assumptions: request.facts.assumptions(),
     };
     let reason = evaluation
         .check_denies()
@@ -37,6 +38,7 @@ struct Evaluation<'a, 'p> {
     policies: &'a Policies<'p>,
     action: Action,
     context: Context<'a>,
+    assumptions: Option<&'a dyn Assumptions>,
 }
 
 /// The access that the resource's side (its policy or a grant) gives the caller.
@@ -77,16 +79,16 @@ impl Evaluation<'_, '_> {
         policy: Option<&ResourcePolicy<'_>>,
     ) -> Result<(), Reason> {
         for (statement, compiled) in document.statements(Effect::Deny) {
+            let at = Statement {
+                layer,
+                document: index,
+                statement,
+            };
             if self.covers_action(compiled, layer)?
                 && policy.is_none_or(|policy| self.deny_covers_caller(compiled, policy))
-                && self.holds(compiled, layer)? != Truth::False
+                && self.applies(compiled, at)?
             {
-                let document = index;
-                return Err(Reason::Denied(Statement {
-                    layer,
-                    document,
-                    statement,
-                }));
+                return Err(Reason::Denied(at));
             }
         }
         Ok(())
@@ -152,12 +154,13 @@ impl Evaluation<'_, '_> {
                 continue;
             };
             let is_wider = widest.is_none_or(|access| access.matched < matched);
-            if is_wider && self.holds(compiled, Layer::Resource)? == Truth::True {
-                let reason = Some(Reason::Allowed(Statement {
-                    layer: Layer::Resource,
-                    document: 0,
-                    statement,
-                }));
+            let at = Statement {
+                layer: Layer::Resource,
+                document: 0,
+                statement,
+            };
+            if is_wider && self.applies(compiled, at)? {
+                let reason = Some(Reason::Allowed(at));
                 widest = Some(ResourceAccess { matched, reason });
                 if matched == PrincipalMatch::Own && self.request.caller.services.own.is_empty() {
                     break;
@@ -195,17 +198,18 @@ impl Evaluation<'_, '_> {
     fn find_allow(&mut self, documents: &[&Document], layer: Layer) -> Result<Statement, Reason> {
         for (document, compiled) in documents.iter().enumerate() {
             for (statement, compiled) in compiled.statements(Effect::Allow) {
+                let at = Statement {
+                    layer,
+                    document,
+                    statement,
+                };
                 // A statement with a Principal belongs to a resource policy, and grants nothing in this
                 // position.
                 if compiled.principals.is_none()
                     && self.covers_action(compiled, layer)?
-                    && self.holds(compiled, layer)? == Truth::True
+                    && self.applies(compiled, at)?
                 {
-                    return Ok(Statement {
-                        layer,
-                        document,
-                        statement,
-                    });
+                    return Ok(at);
                 }
             }
         }
@@ -218,9 +222,15 @@ impl Evaluation<'_, '_> {
     }
 
     /// Evaluates a statement's resources and conditions. Its action and principal must already have matched.
-    fn holds(&mut self, statement: &Compiled, layer: Layer) -> Result<Truth, Reason> {
-        let holds = statement.holds_for(self.request.resource, &mut self.context);
-        holds.map_err(|BudgetExhausted| Reason::TooCostly(layer))
+    fn applies(&mut self, statement: &Compiled, at: Statement) -> Result<bool, Reason> {
+        let resource = self.request.resource;
+        let applies = match self.assumptions {
+            Some(assumptions) => statement.holds_assuming(resource, &mut self.context, at, assumptions),
+            None => statement
+                .holds_for(resource, &mut self.context)
+                .map(|truth| statement.effect.applies_if(truth)),
+        };
+        applies.map_err(|BudgetExhausted| Reason::TooCostly(at.layer))
     }
 
     /// Whether a Deny in the resource policy applies to the caller. A statement without a Principal is not

@@ -14,6 +14,7 @@
 
 mod action;
 mod arn;
+mod assumptions;
 mod budget;
 mod check;
 mod condition;
@@ -37,6 +38,7 @@ mod tests;
 mod web_identity;
 mod wildcard;
 
+pub use assumptions::{Assumptions, Candidate};
 pub use check::{Environment, FINDINGS_MAX, Finding, Impact, KeyValues, Problem, check};
 pub use decide::decide;
 pub use decision::{Decision, Layer, Reason, Statement};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::Document;
+use crate::{Assumptions, Document};
 
 /// The principal that makes a request.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +64,11 @@ pub enum CallerKind<'a> {
 pub trait Facts {
     /// Returns the request's value for a condition key, which is given in lower case.
     fn fact(&self, key: &str) -> Fact<'_>;
+
+    /// The assumptions of a hypothetical request.
+    fn assumptions(&self) -> Option<&dyn Assumptions> {
+        None
+    }
 }
 
 /// The value of a condition key in a request.

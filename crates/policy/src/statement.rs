@@ -8,10 +8,13 @@ use crate::json::Json;
 use crate::malformed::quoted;
 use crate::principals::Principals;
 use crate::template::{Comparison, Template, Variables};
-use crate::{Kind, Malformed, key_policy};
+use crate::{Assumptions, Candidate, Kind, Malformed, key_policy};
 
 /// The number of colons before the resource part of an ARN.
 const COLONS_BEFORE_RESOURCE: usize = 5;
+
+/// Stands for a Resource or NotResource among a statement's open conditions.
+const OPEN_RESOURCE: &str = "the statement's resources, with their variables, cover this one";
 
 /// A compiled statement.
 #[derive(Debug)]
@@ -29,6 +32,16 @@ pub(crate) struct Statement {
 pub(crate) enum Effect {
     Allow,
     Deny,
+}
+
+impl Effect {
+    /// To fail closed, a condition that cannot be evaluated satisfies a Deny, but not an Allow.
+    pub(crate) fn applies_if(self, truth: Truth) -> bool {
+        match self {
+            Self::Allow => truth == Truth::True,
+            Self::Deny => truth != Truth::False,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -92,12 +105,16 @@ impl Statement {
 
     /// The condition keys and variables that the statement reads, in lower case.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.resource_variables()
+            .chain(self.conditions.iter().flat_map(Condition::keys))
+    }
+
+    fn resource_variables(&self) -> impl Iterator<Item = &str> {
         let patterns = match &self.resources {
             Resources::Some { patterns, .. } => patterns.as_slice(),
             Resources::All | Resources::None => &[],
         };
-        let of_resources = patterns.iter().flat_map(Template::keys);
-        of_resources.chain(self.conditions.iter().flat_map(Condition::keys))
+        patterns.iter().flat_map(Template::keys)
     }
 
     /// The text after the last slash of each resource, or `None` if the statement leaves that open.
@@ -139,6 +156,41 @@ impl Statement {
             }
         }
         Ok(holds)
+    }
+
+    /// Like [`Self::holds_for`], but `assumptions` decide on the conditions that they leave open.
+    pub(crate) fn holds_assuming(
+        &self,
+        resource: &str,
+        context: &mut Context<'_>,
+        at: crate::Statement,
+        assumptions: &dyn Assumptions,
+    ) -> Result<bool, BudgetExhausted> {
+        let is_allow = self.effect == Effect::Allow;
+        let mut open = Vec::new();
+        if self.resource_variables().any(|key| assumptions.is_unknown(key)) {
+            open.push(OPEN_RESOURCE);
+        } else if !self.resources.cover(resource, context)? {
+            return Ok(false);
+        }
+
+        for condition in &self.conditions {
+            if condition.keys().any(|key| assumptions.is_unknown(key)) {
+                open.push(condition.text());
+            } else if !self.effect.applies_if(condition.holds(context)?) {
+                if !(is_allow && assumptions.reopens_unmet()) {
+                    return Ok(false);
+                }
+                open.push(condition.text());
+            }
+        }
+
+        Ok(assumptions.applies(&Candidate {
+            at,
+            sid: self.sid.as_deref(),
+            is_allow,
+            open,
+        }))
     }
 }
 

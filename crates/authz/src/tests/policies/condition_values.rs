@@ -51,6 +51,7 @@ impl Account {
             aliases: None,
             caller: (caller.principal().arn(), id),
             service_names: &[],
+            hypothesis: None,
             cache: FactCache::default(),
         };
         for (key, value) in expected {
