@@ -282,6 +282,10 @@ fn evaluate_all(
                 Reason::Denied(_) => "explicitDeny",
                 _ => "implicitDeny",
             };
+            // AWS has no member for this. A disputed version is not explained, because its statements cannot be looked up.
+            let unmet = (verdict == "implicitDeny")
+                .then(|| rights.unmet_conditions(&request))
+                .flatten();
             let matched = matched_statements(simulation, deciding, decision);
             let by_boundary = boundary.map(|boundary| {
                 ResponseValue::one(
@@ -303,6 +307,7 @@ fn evaluate_all(
                 .with("EvalDecision", verdict)
                 .with("MatchedStatements", matched)
                 .with("MissingContextValues", missing.clone())
+                .with_some("DecidedBy", unmet.map(|unmet| format!("refused: {unmet}")))
                 .with_some("PermissionsBoundaryDecisionDetail", by_boundary)
                 .with_some(
                     "EvalDecisionDetails",

@@ -4,7 +4,7 @@
 use crate::{Form, Iam, ResponseValue};
 use kms_authz::{
     Action, Caller, Context, Issuer, Parameter, Parameters, Reason, Request, Resource, Session, Verdict,
-    condition_parameters, evaluate,
+    evaluate, unmet_conditions,
 };
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
@@ -59,12 +59,24 @@ pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, Oper
             ..iam.call.context.clone()
         };
 
+        // An unmet constraint is a part of a grant, which the caller may not be allowed to read.
+        let listing = Request {
+            context: &iam.call.context,
+            action: Action::Kms(Operation::ListGrants),
+            resources: vec![key.clone()],
+            encryption_context: None,
+            tags: None,
+            parameters: &with_defaults(Parameters::NONE, Action::Kms(Operation::ListGrants)),
+            grant: None,
+        };
+        let may_list_grants = evaluate(state, &listing).verdict == Verdict::Allow;
+
         let results = actions.iter().map(|action| {
             let request = Request {
                 context: &context,
                 action: *action,
                 resources: vec![key.clone()],
-                encryption_context: has_context(*action).then_some(&pairs),
+                encryption_context: action.has_encryption_context().then_some(&pairs),
                 tags: None,
                 parameters: &with_defaults(&given, *action),
                 grant: None,
@@ -76,13 +88,21 @@ pub(crate) async fn simulate(iam: &Iam, key: &str) -> Result<ResponseValue, Oper
                 (_, [Reason::Policies(kms_policy::Reason::Denied(_)) | Reason::Blocked]) => "explicitDeny",
                 _ => "implicitDeny",
             };
+            let unmet = match decision.reasons.as_slice() {
+                [Reason::Policies(kms_policy::Reason::NotAllowed(_))] => {
+                    unmet_conditions(state, &request, may_list_grants)
+                }
+                _ => None,
+            };
+            let decided_by = match unmet {
+                Some(unmet) => format!("refused: {unmet}"),
+                None => reasons(&decision, &context.caller, state).collect(),
+            };
+
             ResponseValue::one("EvalActionName", action.to_string())
                 .with("EvalResourceName", key.arn(&context.region))
                 .with("EvalDecision", verdict)
-                .with(
-                    "DecidedBy",
-                    reasons(&decision, &context.caller, state).collect::<String>(),
-                )
+                .with("DecidedBy", decided_by)
         });
         iam.page_in_order("EvaluationResults", results.collect())
     })
@@ -107,7 +127,10 @@ fn requested_actions(form: &Form) -> Result<Vec<Action>, OperationError> {
             "at most {LISTED_MAX} actions and context entries can be simulated on a key"
         )));
     }
-    let actions: Vec<Action> = actions.into_iter().map(action_named).collect::<Result<_, _>>()?;
+    let actions: Vec<Action> = actions
+        .into_iter()
+        .map(Action::on_key_named)
+        .collect::<Result<_, _>>()?;
 
     let is_about_grant = |action: &&Action| {
         matches!(
@@ -137,23 +160,6 @@ async fn unflushed_use(iam: &Iam, reference: &KeyReference) -> Result<Option<Tim
     Ok(found.found_at(&key.name()))
 }
 
-fn action_named(name: &str) -> Result<Action, OperationError> {
-    use Operation as O;
-    use kms_domain::key_states::{KeyState, verdict};
-    let is_on_key = |operation: &Operation| {
-        let has_key_states = verdict(*operation, KeyState::Enabled).is_some();
-        has_key_states && !matches!(operation, O::ReEncrypt | O::ListAliases)
-    };
-    let operations = Operation::ALL.iter().copied().filter(is_on_key).map(Action::Kms);
-    let mut all = operations.chain([Action::ReEncryptFrom, Action::ReEncryptTo]);
-    all.find(|action| action.to_string().eq_ignore_ascii_case(name))
-        .ok_or_else(|| {
-            invalid(format!(
-                "{name:.64} is not an action on a key; use one such as kms:Decrypt or kms:ReEncryptFrom"
-            ))
-        })
-}
-
 /// Splits `ContextEntries` into condition keys and the encryption context.
 fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), OperationError> {
     let mut parameters = Parameters::default();
@@ -180,25 +186,10 @@ fn context_entries(iam: &Iam) -> Result<(Parameters, EncryptionContext), Operati
     Ok((parameters, EncryptionContext::new(pairs).map_err(invalid)?))
 }
 
-/// Returns the operation that defines an action's condition keys. Both ReEncrypt actions use those of
-/// Encrypt.
-const fn operation_of(action: Action) -> Operation {
-    match action {
-        Action::Kms(operation) => operation,
-        _ => Operation::Encrypt,
-    }
-}
-
-fn has_context(action: Action) -> bool {
-    condition_parameters(operation_of(action))
-        .iter()
-        .any(|(key, ..)| *key == "kms:encryptionalgorithm")
-}
-
 /// Adds the default values of an action's condition keys. Values from the request take precedence.
 fn with_defaults(given: &Parameters, action: Action) -> Parameters {
     let mut parameters = given.clone();
-    parameters.add_defaults_of(operation_of(action));
+    parameters.add_defaults_of(action.key_operation());
     parameters
 }
 

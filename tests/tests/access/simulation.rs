@@ -1,5 +1,5 @@
 //! `kmsctl policy simulate` predicts the decision for a real call, and gives the same reason as the audit
-//! trail.
+//! trail, unless it can name an unmet condition.
 
 use aws_sdk_kms::primitives::Blob;
 use kms_harness::aws_sdk::client;
@@ -27,7 +27,7 @@ async fn simulation_matches_the_real_call_and_its_audit_record() -> anyhow::Resu
         .concat();
         anyhow::Ok(serde_json::from_str::<Value>(&cluster.kmsctl(&command)?)?["EvaluationResults"][0].take())
     };
-    let agree = async |tenant: &str, decision: &str, why: &str| {
+    let explain = async |tenant: &str, decision: &str, why: &str, recorded: &str| {
         let simulated = simulate(&["Encrypt", "-e", &format!("Tenant={tenant}")])?;
         assert_eq!(
             [&simulated["EvalDecision"], &simulated["DecidedBy"]],
@@ -37,9 +37,10 @@ async fn simulation_matches_the_real_call_and_its_audit_record() -> anyhow::Resu
         let response = call.encryption_context("Tenant", tenant).send().await;
         assert_eq!(response.is_ok(), decision == "allowed", "{response:?}");
         let record = cluster.kmsctl(&["audit", "search", "--user", "app", "--limit", "1"])?;
-        assert!(record.contains(why), "{record}");
+        assert!(record.contains(recorded), "{record}");
         anyhow::Ok(())
     };
+    let agree = async |tenant: &str, decision: &str, why: &str| explain(tenant, decision, why, why).await;
     let policy = |effect: &str, condition: Value| {
         let statement =
             json!({"Effect": effect, "Action": "kms:Encrypt", "Resource": "*", "Condition": condition});
@@ -49,24 +50,27 @@ async fn simulation_matches_the_real_call_and_its_audit_record() -> anyhow::Resu
         )
     };
 
-    kms.create_grant(CreateGrantRequest {
-        key_id: key.clone(),
-        grantee_principal: arn.clone(),
-        operations: vec!["Encrypt".into()],
-        constraints: Some(GrantConstraints {
-            encryption_context_equals: [("Tenant".into(), "one".into())].into(),
+    let no_policy = "refused: no identity-based policy allows it";
+    agree("one", "implicitDeny", no_policy).await?;
+
+    let grant = kms
+        .create_grant(CreateGrantRequest {
+            key_id: key.clone(),
+            grantee_principal: arn.clone(),
+            operations: vec!["Encrypt".into()],
+            constraints: Some(GrantConstraints {
+                encryption_context_equals: [("Tenant".into(), "one".into())].into(),
+                ..Default::default()
+            }),
             ..Default::default()
-        }),
-        ..Default::default()
-    })
-    .await?;
+        })
+        .await?;
     agree("one", "allowed", "allowed by a grant").await?;
-    agree(
-        "two",
-        "implicitDeny",
-        "refused: no identity-based policy allows it",
-    )
-    .await?;
+    let unmet = format!(
+        r#"refused: grant {} allows it only if the encryption context is {{"Tenant": "one"}}"#,
+        grant.into_inner().grant_id
+    );
+    explain("two", "implicitDeny", &unmet, no_policy).await?;
 
     let facts = json!({"kms:KeyOrigin": "AWS_KMS", "aws:username": "app", "kms:EncryptionAlgorithm": "SYMMETRIC_DEFAULT"});
     let own = policy("Allow", json!({ "StringEquals": facts }));
