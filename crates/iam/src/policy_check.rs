@@ -8,9 +8,10 @@ use kms_domain::limits::POLICY_BYTES_MAX;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::key::Key;
 use kms_domain::vocabulary::{IamKind, KeyId, KeyReference};
-use kms_platform::errors::OperationError;
+use kms_platform::errors::{OperationError, invalid};
 use kms_policy::{Finding, Kind, counted_length};
 use kms_service::authorization::Authorizer;
+use kms_service::validation::{KeyForms, key_reference};
 use std::sync::Arc;
 
 const HOLDER_KINDS: [IamKind; 4] = [IamKind::User, IamKind::Group, IamKind::Role, IamKind::Policy];
@@ -21,7 +22,7 @@ enum Holder<'s> {
     Key(&'s Key),
 }
 
-/// Checks the document in the request.
+/// Checks the document in the request. With a `KeyId`, it is checked as the policy of that key.
 pub(crate) async fn check_document(iam: &Iam) -> Result<ResponseValue, OperationError> {
     let text = iam.form.required("PolicyDocument")?;
     // No larger policy can be stored, and the cost of some checks grows with the square of the size.
@@ -31,10 +32,23 @@ pub(crate) async fn check_document(iam: &Iam) -> Result<ResponseValue, Operation
         Some("trust") => Kind::Trust,
         _ => Kind::Identity,
     };
+    let key = iam.form.get("KeyId");
+    let key = key
+        .map(|key| key_reference("keyId", key, KeyForms::Any))
+        .transpose()?;
+    if key.is_some() && kind != Kind::Key {
+        return Err(invalid("KeyId needs the PolicyType key"));
+    }
+
     let check = |authorizer: &Authorizer<'_, IamOperation>| {
         let allowed = authorizer.iam(iam.account(), |_| "*".to_owned())?;
+        let key = key
+            .as_ref()
+            .map(|key| authorizer.key_to_explain(key))
+            .transpose()?;
+        let arn = key.map(|key| key.arn(&iam.call.context.region));
         let checker = PolicyChecker::new(allowed.state(), &iam.call.context, IamOperation::ALL);
-        let findings = checker.check(text, kind, None).into_iter();
+        let findings = checker.check(text, kind, arn.as_deref()).into_iter();
         let findings: Vec<ResponseValue> = findings
             .map(|finding| render(ResponseValue::none(), finding))
             .collect();

@@ -90,8 +90,8 @@ function mayMatch(pattern, text) {
 }
 
 /**
- * Finds the resources in a key policy that name other keys. CheckCustomPolicy cannot, because it is not told
- * the key.
+ * Finds the resources in a key policy that name other keys. CheckCustomPolicy can do that only for a key
+ * that exists in this region.
  * @param {string} policy
  * @param {string} [arn] Absent for a key that does not exist yet.
  */

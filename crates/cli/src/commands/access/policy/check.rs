@@ -31,6 +31,9 @@ pub(crate) struct Check {
     /// The kind of policy in the file [default: inferred from its statements]
     #[arg(long = "type", value_name = "TYPE", requires = "file", value_parser = ["identity", "key", "trust"])]
     kind: Option<String>,
+    /// Check the file as the policy of this key, which also finds statements about other keys
+    #[arg(long, value_name = "KEY", requires = "file", conflicts_with = "kind")]
+    key: Option<String>,
 }
 
 impl Check {
@@ -59,11 +62,16 @@ impl Check {
         if text.is_empty() {
             return Err(Failure::Usage("the policy file is empty".to_owned()));
         }
-        let kind = self.kind.as_deref().unwrap_or_else(|| infer_kind(&text));
-        let parameters = BTreeMap::from([
+        let kind = match &self.key {
+            Some(_) => "key",
+            None => self.kind.as_deref().unwrap_or_else(|| infer_kind(&text)),
+        };
+        let mut parameters = BTreeMap::from([
             ("PolicyType".to_owned(), kind.to_owned()),
             ("PolicyDocument".to_owned(), text),
         ]);
+        parameters.extend(self.key.clone().map(|key| ("KeyId".to_owned(), key)));
+
         let response = iam::call(session, "CheckCustomPolicy", parameters).await?;
         Ok(rows(&response, "Findings").to_vec())
     }
