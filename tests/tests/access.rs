@@ -6,6 +6,7 @@ mod home_region_loss;
 mod iam_forwarding;
 mod iam_limits;
 mod iam_tools;
+mod key_access;
 mod lockout;
 mod new_users;
 mod policies;

@@ -25,6 +25,7 @@ mod describe_replication;
 mod dispatch;
 mod grants;
 mod identities;
+mod key_access;
 mod key_hierarchy;
 mod key_overrides;
 mod key_stores;

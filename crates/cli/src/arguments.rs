@@ -92,7 +92,7 @@ pub(crate) enum Command {
     /// Manage the tags of keys
     #[command(subcommand, visible_alias = "tag")]
     Tags(TagsCommand),
-    /// Show, replace, check and simulate key policies
+    /// Show, replace, check and simulate key policies, and list who can use a key
     #[command(subcommand)]
     Policy(PolicyCommand),
     /// Manage the regions' deny lists
@@ -258,6 +258,8 @@ mod tests {
             "policy list K",
             "policy check",
             "policy check f --type trust",
+            "policy check f --key K",
+            "policy access K --as P --action Decrypt --csv",
             "policy reset K --reason r",
             "disaster reprieve K --reason r",
             "grants create K --to A --operation Encrypt --operation Decrypt --retiring A --name n --context-equals a=b",

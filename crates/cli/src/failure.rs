@@ -94,6 +94,9 @@ pub(crate) enum Failure {
     /// Some regions have not confirmed a change. The message includes what to do next.
     #[error("{0}")]
     Unconfirmed(String),
+    /// No site that responds knows what a report is about. There is a line for each of the others.
+    #[error("no site that responds can answer this\n{}", .0.join("\n"))]
+    Unanswered(Vec<String>),
     /// A rotation has not ended in time, or no node serves.
     #[error("{0}")]
     RotationWaiting(String),
@@ -220,6 +223,7 @@ impl Failure {
             | Self::NoResponse { .. }
             | Self::NotYet(_)
             | Self::Unconfirmed(_)
+            | Self::Unanswered(_)
             | Self::RotationWaiting(_)
             | Self::NodeNotReady(_)
             | Self::BackupNotStored(_)
@@ -306,7 +310,9 @@ Self::Service {
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::SetupTimedOut(_) | Self::SetupUntrusted(_) | Self::Unconfirmed(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
-            Self::RotationWaiting(_) | Self::NodeNotReady(_) => Some("run `kmsctl status` to see what to do".to_owned()),
+            Self::Unanswered(_) | Self::RotationWaiting(_) | Self::NodeNotReady(_) => {
+                Some("run `kmsctl status` to see what to do".to_owned())
+            }
             Self::KeyStoreNotConnected(_) => Some(
                 "run `kmsctl key-stores status` as an operator to see the cause; then disconnect the key store, \
                  fix the cause and connect again"

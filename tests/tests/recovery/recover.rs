@@ -10,6 +10,8 @@ use scene::{AP, EU, Scene, US};
 use serde_json::Value;
 use std::fs;
 
+mod key_access;
+
 const GONE: &str = "--disks-are-gone";
 
 /// Returns the rest of the line that starts with `start`.

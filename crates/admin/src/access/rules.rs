@@ -73,6 +73,7 @@ rules! {
 
     EvaluateAccessSamples: Auditor;
     ListAccessSamples: Auditor;
+    ListKeyAccess: Auditor;
     ListAuditArchive: Auditor;
     ListKeyInventory: Auditor;
     ListLostRevocations: Auditor;

@@ -4,7 +4,6 @@
 //! samples that exercise its own keys, grants and policies. Both evaluate every sample with the code that
 //! decides real calls, and `kmsctl` reports where they disagree.
 
-mod callers;
 mod causes;
 mod conditions;
 mod evaluation;

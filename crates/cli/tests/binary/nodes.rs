@@ -270,6 +270,7 @@ impl Admin for Service {
         add_proxy_credential: admin::AddProxyCredentialRequest => admin::AddProxyCredentialResponse,
         remove_proxy_credential: admin::RemoveProxyCredentialRequest => admin::RemoveProxyCredentialResponse,
         list_access_samples: admin::ListAccessSamplesRequest => admin::ListAccessSamplesResponse,
+        list_key_access: admin::ListKeyAccessRequest => admin::ListKeyAccessResponse,
         evaluate_access_samples: admin::EvaluateAccessSamplesRequest => admin::EvaluateAccessSamplesResponse,
         reprieve_key: admin::ReprieveKeyRequest => admin::ReprieveKeyResponse,
         reset_key_policy: admin::ResetKeyPolicyRequest => admin::ResetKeyPolicyResponse,

@@ -36,6 +36,12 @@ pub(super) async fn settle_at_successor(sites: &Sites, adopted: &str, repeated: 
                 json!({"KeyId": key, "KeySpec": "AES_256"}),
             )
             .await?;
+
+        // The report lists only what both versions of the policy allow.
+        let access = sites.kmsctl(&format!("-c {SUCCESSOR} policy access {key} --csv"))?;
+        let is_listed = ["kms:GenerateDataKey,", "kms:Encrypt,", "kms:DescribeKey,"]
+            .map(|action| access.contains(action));
+        assert_eq!(is_listed, [true, false, false], "{access}");
     }
     reported(&sites.cluster, "settings_disputed", SUCCESSOR).await?;
     assert!(sites.kmsctl("status").is_err());

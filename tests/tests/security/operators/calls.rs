@@ -53,6 +53,7 @@ const FOR_VIEWERS: &[&str] = &[
 const FOR_AUDITORS: &[&str] = &[
     "EvaluateAccessSamples",
     "ListAccessSamples",
+    "ListKeyAccess",
     "ListAuditArchive",
     "ListKeyInventory",
     "ListLostRevocations",

@@ -2,12 +2,12 @@
 
 use super::policies::elements;
 use kms_authz::{Action, Parameter, Parameters, condition_parameters};
+use kms_domain::KmsError;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::key::Key;
 use kms_domain::model::policy_text::PolicyText;
 use kms_domain::vocabulary::EncryptionContext;
-use kms_domain::{KmsError, Operation};
 use kms_policy::Kind;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -175,7 +175,7 @@ impl Inputs {
 
     /// The encryption context, if the action has one.
     pub(super) fn context(&self, action: Action) -> Option<&EncryptionContext> {
-        has_parameter(action, ENCRYPTION_ALGORITHM).then_some(&self.context)
+        action.has_encryption_context().then_some(&self.context)
     }
 
     pub(super) fn parameters(&self, action: Action, key: &Key) -> Parameters {
@@ -190,21 +190,13 @@ impl Inputs {
         {
             parameters.add(ENCRYPTION_ALGORITHM, Parameter::One(algorithm.to_string().into()));
         }
-        parameters.add_defaults_of(operation_of(action));
+        parameters.add_defaults_of(action.key_operation());
         parameters
     }
 }
 
-/// Both ReEncrypt actions have the condition keys of Encrypt.
-const fn operation_of(action: Action) -> Operation {
-    match action {
-        Action::Kms(operation) => operation,
-        _ => Operation::Encrypt,
-    }
-}
-
 fn has_parameter(action: Action, name: &str) -> bool {
-    condition_parameters(operation_of(action))
+    condition_parameters(action.key_operation())
         .iter()
         .any(|(key, ..)| *key == name)
 }

@@ -5,22 +5,22 @@ use super::causes::{Cause, CauseTable};
 use super::conditions::Inputs;
 use crate::convert::time;
 use crate::identities::parse_field;
-use itertools::Itertools;
 use kms_authz::key_policy::default_policy;
-use kms_authz::{Action, Caller, Context, Issuer, Reason, Request, Resource, Session, evaluate};
+use kms_authz::{Action, Caller, Context, Issuer, Reason, Request, Resource, Session, evaluate, grants_to};
 use kms_domain::key_states::check_state;
 use kms_domain::model::grant::Grant;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::IdentityId;
-use kms_domain::model::key::{Key, KeyName};
-use kms_domain::vocabulary::{AliasName, KeyReference, KeyUsage};
+use kms_domain::model::key::KeyName;
+use kms_domain::vocabulary::{AliasName, KeyReference};
 use kms_domain::{Operation, Resolved};
 use kms_platform::errors::OperationError;
 use kms_policy::Layer;
 use kms_proto::admin::v1;
+use kms_service::access_report::actions_of;
 use kms_service::stand_in::{check_shared, impose};
 use std::net::Ipv4Addr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 const SESSION_NAME: &str = "readiness";
 
@@ -216,18 +216,7 @@ impl<'s> Outage<'s> {
 
     /// The grants on a key to the actor or its account.
     pub(super) fn grants_to(&self, actor: &Actor<'_>, key: KeyName) -> Vec<&'s Grant> {
-        let principal = actor.context.caller.principal();
-        let root = format!("arn:aws:iam::{}:root", principal.account());
-        let names = [
-            actor.row.map_or("", |row| row.id.as_str()),
-            principal.arn(),
-            root.as_str(),
-        ];
-        self.state
-            .grants_on(key)
-            .filter(|grant| names.contains(&grant.grantee.key()))
-            .map(|grant| &**grant)
-            .collect()
+        grants_to(self.state, &actor.context.caller, key, None, usize::MAX)
     }
 
     fn verdicts(
@@ -323,48 +312,4 @@ impl<'s> Outage<'s> {
             _ => Cause::KeyPolicy(key),
         })
     }
-}
-
-/// The actions that a stand-in serves on a key of this type.
-pub(super) fn actions_of(key: &Key) -> Vec<Action> {
-    actions_for(key.usage, key.spec.is_asymmetric())
-}
-
-/// The names of the actions that a stand-in serves on any type of key.
-pub(super) static SERVED_ACTIONS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let actions =
-        (KeyUsage::ALL.iter()).flat_map(|usage| [actions_for(*usage, false), actions_for(*usage, true)]);
-    actions
-        .flatten()
-        .map(|action| action.to_string())
-        .unique()
-        .collect()
-});
-
-fn actions_for(usage: KeyUsage, is_asymmetric: bool) -> Vec<Action> {
-    use Operation as O;
-    let mut operations = match usage {
-        KeyUsage::EncryptDecrypt if is_asymmetric => vec![O::Encrypt, O::Decrypt],
-        KeyUsage::EncryptDecrypt => vec![
-            O::Encrypt,
-            O::Decrypt,
-            O::GenerateDataKey,
-            O::GenerateDataKeyWithoutPlaintext,
-            O::GenerateDataKeyPair,
-            O::GenerateDataKeyPairWithoutPlaintext,
-        ],
-        KeyUsage::SignVerify => vec![O::Sign, O::Verify],
-        KeyUsage::GenerateVerifyMac => vec![O::GenerateMac, O::VerifyMac],
-        KeyUsage::KeyAgreement => vec![O::DeriveSharedSecret],
-        KeyUsage::EncapsulateDecapsulate => vec![O::Encapsulate, O::Decapsulate],
-    };
-    operations.push(O::DescribeKey);
-    if is_asymmetric {
-        operations.push(O::GetPublicKey);
-    }
-    let mut actions: Vec<Action> = operations.into_iter().map(Action::Kms).collect();
-    if usage == KeyUsage::EncryptDecrypt {
-        actions.extend([Action::ReEncryptFrom, Action::ReEncryptTo]);
-    }
-    actions
 }

@@ -1,8 +1,7 @@
 //! Lists the samples that exercise this region's keys, aliases, grants and policies.
 
-use super::callers::Callers;
 use super::conditions::{self, Conditions};
-use super::evaluation::{Actor, actions_of};
+use super::evaluation::Actor;
 use super::policies::IamPolicy;
 use super::{Outage, PAGE_SAMPLES_MAX};
 use kms_authz::{Reason, has_copy_in, reads_condition_key};
@@ -11,6 +10,7 @@ use kms_domain::model::key::{Key, KeyName};
 use kms_platform::errors::OperationError;
 use kms_policy::Kind;
 use kms_proto::admin::v1::AccessSample;
+use kms_service::access_report::{Callers, actions_of};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::iter::once;

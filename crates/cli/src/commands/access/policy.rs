@@ -1,5 +1,6 @@
-//! `kmsctl policy`: reads, replaces, checks and resets key policies.
+//! `kmsctl policy`: reads, replaces, checks and resets key policies, and reports whom they allow.
 
+pub(crate) mod access;
 mod check;
 
 use std::path::PathBuf;
@@ -38,6 +39,8 @@ pub(crate) enum PolicyCommand {
     Check(check::Check),
     /// Show whether a user or role may perform actions on a key, and why
     Simulate(Simulate),
+    /// List who can use a key, or which keys a principal can use (auditors and operators only)
+    Access(access::Access),
     /// Restore the default policy of a key whose policy locks everyone out (operators only)
     Reset {
         /// Key ARN
@@ -75,6 +78,7 @@ impl PolicyCommand {
             }
             Self::Check(check) => check.run(session).await,
             Self::Simulate(simulate) => simulate.run(session).await,
+            Self::Access(access) => Box::pin(access.run(session)).await,
             Self::Reset { key, reason } => {
                 let request = ResetKeyPolicyRequest {
                     key_arn: key.clone(),

@@ -1,14 +1,13 @@
-//! Finds the callers that could be allowed to use a key, so that the report need not try every caller on every key.
+//! Finds the callers that could be allowed to use a key, so that the readiness report need not try every caller on every key.
 
-use super::evaluation::SERVED_ACTIONS;
+use super::actions::SERVED_ACTIONS;
+use super::named::{Named, is_service_linked};
 use kms_authz::key_names_in_policies;
-use kms_authz::key_policy::{find_principal, role_of_session};
 use kms_domain::State;
 use kms_domain::model::iam::IamResource;
 use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::key::Key;
-use kms_domain::vocabulary::{AccountId, IamKind};
-use kms_policy::{Kind, PrincipalName};
+use kms_domain::vocabulary::{AccountId, IamKind, Principal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The active access keys and the roles of one account, as ids.
@@ -53,13 +52,14 @@ impl<'s> AccountCallers<'s> {
 }
 
 /// The callers of the accounts that one page has needed so far.
-pub(super) struct Callers<'s> {
+pub struct Callers<'s> {
     state: &'s State,
     accounts: BTreeMap<AccountId, AccountCallers<'s>>,
 }
 
 impl<'s> Callers<'s> {
-    pub(super) const fn new(state: &'s State) -> Self {
+    /// Reads no account until a key needs it.
+    pub const fn new(state: &'s State) -> Self {
         Self {
             state,
             accounts: BTreeMap::new(),
@@ -68,32 +68,21 @@ impl<'s> Callers<'s> {
 
     /// Returns the ids of the callers that the key's policy or grants name. In the accounts that they name, and in
     /// the key's own, it adds the callers whose policies could allow the key. No other caller is ever allowed.
-    pub(super) fn of_key(&mut self, key: &Key) -> BTreeSet<&'s str> {
+    pub fn of_key(&mut self, key: &Key) -> BTreeSet<&'s str> {
         let state = self.state;
-        let mut named: Vec<&str> = state
-            .grants_on(key.name)
-            .map(|grant| grant.grantee.key())
-            .collect();
-        let mut accounts = BTreeSet::from([key.name.account]);
-        let policy = key.policy.document(Kind::Key);
-        for name in policy.into_iter().flat_map(|policy| policy.allowed_principals()) {
-            match name {
-                PrincipalName::Account(account) => accounts.extend(account.parse::<AccountId>()),
-                PrincipalName::Arn(name) | PrincipalName::Id(name) => named.push(name),
-                PrincipalName::Anyone | PrincipalName::Service(_) => return self.all(),
-                PrincipalName::Federated(_) => {}
-            }
+        let mut named = Named::by(state, key);
+        if named.has_anyone || named.has_service {
+            return self.all();
         }
-        let mut found = BTreeSet::new();
-        for name in named {
-            match principal_named(state, name) {
-                Some(row) => found.extend(ids_of(state, row)),
-                // This is an account, or an administrator that has no row.
-                None => accounts.extend(name.split(':').nth(4).and_then(|id| id.parse::<AccountId>().ok())),
-            }
-        }
+        named.accounts.insert(key.name.account);
+        named
+            .accounts
+            .extend(named.administrators.values().map(Principal::account));
+
+        let rows = named.principals.values();
+        let mut found: BTreeSet<&str> = rows.flat_map(|row| ids_of(state, row)).collect();
         let key_id = key.name.key_id.to_string();
-        for account in accounts {
+        for account in named.accounts {
             let callers = self.of_account(account);
             found.extend(&callers.unrestricted);
             found.extend(callers.by_key_id.get(key_id.as_str()).into_iter().flatten());
@@ -117,17 +106,6 @@ impl<'s> Callers<'s> {
     }
 }
 
-/// Finds a user or role by its unique id, its ARN, or the ARN of one of its sessions.
-fn principal_named<'s>(state: &'s State, name: &str) -> Option<&'s IamResource> {
-    let row = name
-        .parse()
-        .ok()
-        .and_then(|id| state.iam_resource(&id))
-        .or_else(|| find_principal(state, name))
-        .or_else(|| role_of_session(state, name));
-    row.map(AsRef::as_ref)
-}
-
 /// The callers that act as this user or role.
 fn ids_of<'s>(state: &'s State, row: &'s IamResource) -> impl Iterator<Item = &'s str> {
     let is_sampled_role = row.kind() == IamKind::Role && !row.deleted && !is_service_linked(row);
@@ -136,9 +114,4 @@ fn ids_of<'s>(state: &'s State, row: &'s IamResource) -> impl Iterator<Item = &'
         .filter(|key| key.status == AccessKeyStatus::Active)
         .map(|key| key.id.as_str())
         .chain(is_sampled_role.then(|| row.id.as_str()))
-}
-
-/// No caller can assume such a role.
-fn is_service_linked(role: &IamResource) -> bool {
-    role.path.starts_with("/aws-service-role/")
 }

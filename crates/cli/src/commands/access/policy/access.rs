@@ -1,0 +1,120 @@
+//! `kmsctl policy access`: lists who can use a key, or which keys a principal can use, in all sites.
+
+mod merge;
+
+use clap::Args;
+use kms_proto::admin::v1::ListKeyAccessRequest;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use self::merge::Merge;
+use crate::commands::audit::sites::Sites;
+use crate::failure::Failure;
+use crate::output::Column;
+use crate::output::report::{Report, ReportArgs};
+use crate::session::Session;
+
+/// The rows that a table prints under one heading.
+const TABLE_ROWS: usize = 1_000;
+
+/// The most rows that the console receives.
+const CONSOLE_ROWS_MAX: usize = 10_000;
+
+const CSV_COLUMNS: &[Column] = &[
+    ("KEY", "/KeyArn"),
+    ("PRINCIPAL", "/Principal"),
+    ("TYPE", "/PrincipalType"),
+    ("MAY", "/Kinds"),
+    ("ACTIONS", "/Actions"),
+    ("ALLOWED BY", "/AllowedBy"),
+    ("CONDITIONS", "/Conditions"),
+    ("SITES", "/Sites"),
+];
+
+/// Arguments of `kmsctl policy access`.
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Every site is asked, so each needs a context with its name. A site that does not answer is named on standard
+error. The table shows kinds of action, and JSON and CSV also have the actions themselves.
+
+Examples:
+  kmsctl policy access alias/orders --action Decrypt
+  kmsctl policy access --as arn:aws:iam::111122223333:user/app --csv")]
+pub(crate) struct Access {
+    #[command(flatten)]
+    question: Question,
+    #[command(flatten)]
+    report: ReportArgs,
+}
+
+/// The key, the principal or both that a report is about.
+#[derive(Args, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(crate) struct Question {
+    /// Key ID, key ARN, alias or alias ARN [default: every key]
+    #[arg(required_unless_present = "principal")]
+    key: Option<String>,
+    /// ARN or ID of a user, role, session or account [default: everyone]
+    #[arg(long = "as", value_name = "PRINCIPAL")]
+    principal: Option<String>,
+    /// List only this action, such as Decrypt; may be repeated
+    #[arg(long = "action", value_name = "ACTION")]
+    actions: Vec<String>,
+}
+
+impl Access {
+    pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
+        let columns = self.columns();
+        let mut report = Report::new(session.format(), self.report, "Access", &columns)?;
+        let sites = Box::pin(Sites::find(session)).await?;
+        let mut merge = Merge::start(session, &sites, self.question.request()).await?;
+
+        while let Some(rows) = merge.next_rows(TABLE_ROWS).await {
+            report.rows(&rows)?;
+        }
+        let more = Map::from_iter([("Sites".to_owned(), merge.complete_sites().into())]);
+        report.finish(merge.gaps(), more)
+    }
+
+    /// A table omits the long list of actions, and the key that was asked for. The sites tell its copies apart.
+    fn columns(&self) -> Vec<Column> {
+        let is_shown = |(heading, _): &&Column| match *heading {
+            "ACTIONS" => self.report.csv || !self.question.actions.is_empty(),
+            "KEY" => self.report.csv || self.question.key.is_none(),
+            _ => true,
+        };
+        CSV_COLUMNS.iter().filter(is_shown).copied().collect()
+    }
+}
+
+impl Question {
+    /// Returns the report as the console shows it.
+    pub(crate) async fn answer(&self, session: &Session) -> Result<Value, Failure> {
+        let sites = Box::pin(Sites::find(session)).await?;
+        let mut merge = Merge::start(session, &sites, self.request()).await?;
+        let mut rows = merge.next_rows(CONSOLE_ROWS_MAX + 1).await.unwrap_or_default();
+
+        let mut gaps = merge.gaps().to_vec();
+        if rows.len() > CONSOLE_ROWS_MAX {
+            rows.truncate(CONSOLE_ROWS_MAX);
+            gaps.push(format!(
+                "only the first {CONSOLE_ROWS_MAX} rows are included: `kmsctl policy access` lists all"
+            ));
+        }
+        Ok(json!({ "Access": rows, "Sites": merge.complete_sites(), "Gaps": gaps }))
+    }
+
+    fn request(&self) -> ListKeyAccessRequest {
+        let with_service = |action: &String| {
+            let service = if action.contains(':') { "" } else { "kms:" };
+            format!("{service}{action}")
+        };
+        ListKeyAccessRequest {
+            key: self.key.clone(),
+            principal: self.principal.clone(),
+            actions: self.actions.iter().map(with_service).collect(),
+            region: None,
+            marker: None,
+        }
+    }
+}
