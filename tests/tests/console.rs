@@ -1,5 +1,6 @@
 //! The web console, in a real browser against real clusters. The scenarios are in `tests/browser`.
 
+mod access;
 mod account;
 mod browser;
 mod failback;

@@ -367,6 +367,7 @@ export interface Reads {
   Accounts: [{ Marker?: string }, { Accounts: Account[]; NextMarker?: string }];
   AccessKeys: [{ AccountId?: string; Marker?: string }, { AccessKeys: AccessKey[]; NextMarker?: string }];
   Readiness: [{ Regions: { Lost: string; To: string }; ToContext: string }, Readiness];
+  KeyAccess: [{ Key?: string; Principal?: string; Actions: string[] }, KeyAccessReport];
   KmipObjects: [
     { AccountId?: string; Scope?: string; Marker?: string },
     {
@@ -398,6 +399,25 @@ export interface Changes {
   ];
   Block: [{ Who: string; Reason: string; ThisRegion: boolean }, { PeersWithoutCopy: string[] }];
   Unblock: [{ Who: string }, Nothing];
+}
+
+/** The report of `kmsctl policy access`. */
+export interface KeyAccessReport {
+  Access: KeyAccess[];
+  Sites: string[];
+  Gaps: string[];
+}
+
+export interface KeyAccess {
+  KeyArn: string;
+  Principal: string;
+  PrincipalType: string;
+  Kinds: string[];
+  Actions: string[];
+  AllowedBy: string[];
+  GrantId: string | null;
+  Conditions: string[];
+  Sites: string[];
 }
 
 /** The report of `kmsctl disaster readiness`. */

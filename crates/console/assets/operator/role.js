@@ -17,5 +17,5 @@ export function mayAudit() {
 export function mayOpen(path) {
   if (path === "/inventory") return mayAudit();
   if (/^\/(failover|failback)/.test(path)) return isOperator();
-  return settings.Role !== "viewer" || !/^\/(audit|readiness|verification)/.test(path);
+  return settings.Role !== "viewer" || !/^\/(access|audit|readiness|verification)/.test(path);
 }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::changes::FailoverPlan;
+use crate::commands::access::policy::access::Question;
 use crate::commands::audit::{self, checking};
 use crate::commands::recovery::readiness::Readiness;
 use crate::commands::recovery::{backup, council, disputes, failback, failover, lost_revocations};
@@ -55,6 +56,8 @@ pub(super) enum Read {
         regions: Readiness,
         to_context: String,
     },
+    /// Who can use a key, or which keys a principal can use, in all sites.
+    KeyAccess(Question),
     RolledBackChanges {},
     Disputes {},
     LostRevocations {},
@@ -137,6 +140,7 @@ impl Read {
             Self::Readiness { regions, to_context } => {
                 Box::pin(regions.report(session, session.context_name()?, &to_context)).await?
             }
+            Self::KeyAccess(question) => Box::pin(question.answer(session)).await?,
             Self::RolledBackChanges {} => {
                 let response = failback::fetch(session, &Page::ALL).await?;
                 let keys = pages::rows(&response, "Keys");
