@@ -29,6 +29,7 @@ pub mod protection;
 pub mod readiness;
 pub mod recovery;
 pub mod report;
+pub mod reports;
 pub mod rotation;
 pub mod run;
 pub mod runs;

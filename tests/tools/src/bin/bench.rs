@@ -17,8 +17,8 @@ use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
     against, audit, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip,
-    lifecycle, partitions, pkcs11, profile, protection, readiness, recovery, rotation, runs, sizing, steady,
-    tenants, threads, timing, vault,
+    lifecycle, partitions, pkcs11, profile, protection, readiness, recovery, reports, rotation, runs, sizing,
+    steady, tenants, threads, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -101,6 +101,8 @@ enum Part {
     Growth,
     /// Compare `kmsctl disaster readiness` for 10,000 keys and 1,000 roles with that for a tenth of both.
     Readiness,
+    /// Time the auditors' reports with 5,000 users and 100,000 keys, and measure Encrypt beside each.
+    Reports,
     /// Measure each thread's share of a saturating Encrypt load, and the ceilings that the audit trail's threads imply.
     Threads,
     /// Compare the rates of Encrypt and CreateKey with those of another server, built with the same profile.
@@ -337,6 +339,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
         },
         Some(Part::Growth) => Some(Box::pin(growth::measure(settings, &mut out)).await?),
         Some(Part::Readiness) => Some(Box::pin(readiness::measure(settings)).await?),
+        Some(Part::Reports) => Some(Box::pin(reports::measure(settings, &mut out)).await?),
         Some(Part::Against { kmsd }) => Some(Box::pin(against::measure(kmsd, settings)).await?),
         Some(Part::Tenants { against }) => {
             Some(Box::pin(tenants::cost::measure(against.as_deref(), settings)).await?)
