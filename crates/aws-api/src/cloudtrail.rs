@@ -7,6 +7,7 @@ use crate::request;
 use crate::sigv4::Signed;
 use bytes::Bytes;
 use kms_authz::Action;
+use kms_domain::feature_level::WIDE_SEARCH_LEVEL;
 use kms_domain::vocabulary::{AccountId, KeyReference};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
@@ -25,9 +26,6 @@ const EVENTS_MAX: u32 = 50;
 
 /// The operation's name, to which its pagination tokens are bound.
 const LISTING: &str = "LookupEvents";
-
-/// Below this feature level, the next page may be requested from a node that cannot continue in an archive or a stand-in.
-const WIDE_SEARCH_LEVEL: u32 = 15;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -149,11 +147,16 @@ impl AwsApi {
             .search_region(&filter, &position, limit, reach)
             .await;
 
-        let gaps: BTreeSet<String> = page
+        let mut gaps: BTreeSet<String> = page
             .gaps
             .into_iter()
             .map(|(site, gap)| text_for_account(&site, gap))
             .collect();
+        if matches!(reach, Reach::Nodes) && lookup.next_token.is_none() && !partners.is_empty() {
+            gaps.insert(
+                "the stand-ins and the archive are searched only once the upgrade is complete".to_owned(),
+            );
+        }
         let silent = gaps.into_iter().map(|text| unsearched_event(&text, call));
         let events = page
             .events

@@ -236,3 +236,7 @@ pub(crate) const MERGED_CHANGES_LEVEL: u32 = 15;
 
 /// An operator can suspend automatic failover. A region takes part in automatic steps only once it can store that.
 pub const AUTOMATIC_FAILOVER_LEVEL: u32 = 15;
+
+/// Audit records name the access key that started a session, and every node hides it from other accounts. A search finds
+/// a caller by every name, and any node can continue one in an archive or a stand-in.
+pub const WIDE_SEARCH_LEVEL: u32 = 15;
