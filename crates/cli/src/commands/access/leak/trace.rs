@@ -291,18 +291,24 @@ impl Trace {
             grant.key_arn = Some(key.arn.to_string());
             grant.operations = serde_json::from_value(parameters["operations"].clone()).unwrap_or_default();
             grant
-        } else if let Some(change) = self.add_within_limit(Kind::Change, &event.event_id) {
-            // Another search may have found the same record.
-            if change.from.is_none() {
-                change.principal = record.caller();
-                change.activity.add(record);
-            }
-            change
         } else {
-            return;
+            return self.add_for_review(from, record);
         };
         descendant.from = Some(from.to_owned());
         descendant.created_ms = Some(descendant.created_ms.map_or(record.ms, |ms| ms.min(record.ms)));
+    }
+
+    /// Lists a change that is never undone automatically.
+    fn add_for_review(&mut self, from: &str, record: &Record) {
+        // Another search may have found the same record.
+        if let Some(change) = self.add_within_limit(Kind::Change, &record.event.event_id)
+            && change.from.is_none()
+        {
+            change.principal = record.caller();
+            change.activity.add(record);
+            change.from = Some(from.to_owned());
+            change.created_ms = Some(record.ms);
+        }
     }
 
     /// Adds a call of a grantee. Records do not say which grant has allowed a call, so every one counts that this grant
@@ -322,9 +328,10 @@ impl Trace {
             return;
         }
 
+        // The grantee may have used a legitimate grant, so a grant that it has created is not known to be a descendant.
         grant.activity.add(record);
         if event.is_change() && record.response()["grantId"] != id {
-            self.add_change(id, record);
+            self.add_for_review(id, record);
         }
     }
 
@@ -487,5 +494,23 @@ mod tests {
             trace.add(Kind::AccessKey, "AKIA2").from.as_deref(),
             Some("ASIAOLD")
         );
+    }
+
+    #[test]
+    fn grant_that_a_grantee_created_is_reviewed_and_not_revoked() {
+        let mut trace = Trace::default();
+        trace.add(Kind::Grant, "leaked").operations = vec!["CreateGrant".to_owned()];
+        let create_grant = json!({
+            "eventID": "event",
+            "eventName": "CreateGrant",
+            "responseElements": { "grantId": "unrelated" },
+            "resources": [{ "accountId": "111122223333", "type": "AWS::KMS::Key", "ARN": "key" }],
+            "additionalEventData": { "decidedBy": ["allowed by a grant"] },
+        });
+
+        trace.add_use_of_grant("leaked", &record(&create_grant));
+
+        let found = Vec::from_iter(trace.descendants().map(|each| (each.kind, each.id.as_str())));
+        assert!(found == [(Kind::Grant, "leaked"), (Kind::Change, "event")]);
     }
 }
