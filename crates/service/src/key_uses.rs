@@ -120,6 +120,16 @@ impl Service {
         for (partner, shared, answer) in join_all(questions.collect::<Vec<_>>()).await {
             found.add(partner, &shared, answer);
         }
+
+        // A retired site took its uses with it. Any use that this site has recorded since is later.
+        for name in keys.iter().filter(|name| state.key_usage(name).is_none()) {
+            let owner = state.key(name).and_then(|key| key.owner());
+            if let Some(retired) = owner.filter(|owner| **owner != self.region && state.is_retired(owner)) {
+                found.add(retired, &[*name], None);
+            }
+        }
+        found.gaps.sort();
+        found.gaps.dedup();
         found
     }
 

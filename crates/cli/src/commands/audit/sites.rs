@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kms_proto::admin::v1::RegionStatusResponse;
+use kms_proto::admin::v1::{GetLossesRequest, RegionStatusResponse};
 
 use super::TIMEOUT;
 use crate::commands::region::status::query_node;
@@ -32,6 +32,8 @@ pub(crate) struct Nodes {
 pub(crate) struct Sites {
     selected: Site,
     peers: Vec<Site>,
+    /// The former peers that were retired or dismissed. Only their archives remain.
+    pub(super) retired: Vec<String>,
 }
 
 impl Sites {
@@ -56,15 +58,23 @@ impl Sites {
             }
         };
 
-        let Some(known) = sites.responding().next().map(|(_, nodes)| nodes.status.clone()) else {
+        let Some((_, first)) = sites.responding().next() else {
             return Ok(sites);
         };
+        let known = &first.status;
         let peers = known.health.iter().flat_map(|health| &health.peers);
         let queries = peers
             .filter(|peer| peer.region != sites.selected.name)
             .map(|peer| Box::pin(Site::query(session, &known.cluster, &peer.region, peer.witness)));
-        let peers = join_all(queries).await;
+        let losses = Box::pin(first.connection.call(GetLossesRequest {}));
+        let (peers, losses) = tokio::join!(join_all(queries), losses);
+
         sites.peers.extend(peers);
+        let lost = losses.into_iter().flat_map(|losses| losses.regions);
+        sites.retired = lost
+            .map(|lost| lost.region)
+            .filter(|region| sites.all().all(|site| site.name != *region))
+            .collect();
         Ok(sites)
     }
 
@@ -72,6 +82,7 @@ impl Sites {
         Self {
             selected: Site::responding(nodes),
             peers: Vec::new(),
+            retired: Vec::new(),
         }
     }
 
@@ -96,7 +107,11 @@ impl Sites {
                     nodes: Err(problem),
                 };
                 let peers = vec![Site::responding(nodes)];
-                return Some(Self { selected, peers });
+                return Some(Self {
+                    selected,
+                    peers,
+                    retired: Vec::new(),
+                });
             }
         }
         None
