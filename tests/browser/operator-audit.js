@@ -86,7 +86,7 @@ await scenario(async (tools) => {
     await see(await trace(tab), "Active");
     assert.match(
       await exported(tab, /CSV/),
-      new RegExp(`"session","${session.accessKeyId}".*GenerateRandom ×1`),
+      new RegExp(`"session","${session.accessKeyId}".*GenerateRandom=1`),
     );
     assert.equal(await tab.getByRole("button", { name: /^Revoke/ }).count(), 0);
     await tab.context().close();

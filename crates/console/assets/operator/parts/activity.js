@@ -2,10 +2,9 @@
 
 /** @import { Activity } from "../../../types/operator.js" */
 /** @import { Column } from "../../shared/table.js" */
-import { toCsv } from "../../shared/csv.js";
 import { h } from "../../shared/dom.js";
-import { count } from "../../shared/format.js";
-import { dash, download, menu, notice, time, toast } from "../../shared/ui.js";
+import { dash, time } from "../../shared/ui.js";
+import { gapsNotice, reportExport } from "./report-export.js";
 
 /** @param {Activity} activity */
 function operationsOf({ Operations }) {
@@ -57,30 +56,12 @@ const ACTIVITY_MEMBERS = [
  * @param {string[]} gaps
  */
 export function activityExport(member, members, rows, gaps) {
-  /** @type {(extension: string, type: string, format: () => string) => () => void} */
-  const saveAs = (extension, type, format) => () => {
-    download(`${member.toLowerCase()}.${extension}`, format(), type);
-    if (gaps.length > 0) toast(`The export is incomplete: ${gaps.join("; ")}.`, "danger");
-    else toast(`Exported ${count(rows.length, "row")}.`);
-  };
-  const headings = [...members, ...ACTIVITY_MEMBERS];
-  const cells = (/** @type {Activity} */ row) => {
-    /** @type {Record<string, unknown>} */
-    const values = { ...row, Operations: operationsOf(row) };
-    return headings.map((name) => [values[name] ?? ""].flat().join(", "));
-  };
-
-  const csv = saveAs("csv", "text/csv", () => toCsv([headings, ...rows.map(cells)]));
-  const json = saveAs("json", "application/json", () => JSON.stringify({ [member]: rows, Gaps: gaps }));
-  const items = [
-    { label: "CSV for spreadsheets", action: csv },
-    { label: "JSON", action: json },
-  ];
-  return menu("Export", items, { icon: "download" });
+  const names = /** @type {(keyof Activity)[]} */ ([...members, ...ACTIVITY_MEMBERS]);
+  const columns = Object.fromEntries(names.map((name) => [name, name]));
+  return reportExport({ member, noun: "row", columns, readAll: async () => ({ rows, gaps }) });
 }
 
 /** @param {string[]} gaps */
 export function incompleteNotice(gaps) {
-  const sentences = gaps.map((gap) => h("p", {}, `${gap}.`));
-  return gaps.length > 0 && notice("warning", "This answer is incomplete", sentences);
+  return gapsNotice("This answer is incomplete", gaps);
 }
