@@ -1,6 +1,7 @@
 //! `kmsctl recover` leads from each disaster back to OK. The operator only starts nodes, and makes the decisions.
 
 mod inventory;
+mod key_access;
 mod scene;
 mod who_did;
 
@@ -9,8 +10,6 @@ use kms_harness::scratch::copy_folder;
 use scene::{AP, EU, Scene, US};
 use serde_json::Value;
 use std::fs;
-
-mod key_access;
 
 const GONE: &str = "--disks-are-gone";
 
