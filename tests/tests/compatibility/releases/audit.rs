@@ -30,6 +30,7 @@ pub(super) fn check_records(
         region,
         "audit",
         "search",
+        "--local",
         "--event",
         event,
         "--lines",
