@@ -56,7 +56,7 @@ pub struct Automation {
 }
 
 impl Automation {
-    /// Takes the steps that become due while this node leads. Returns at once if failover is manual.
+    /// Takes the steps that become due while this node leads. Returns immediately if failover is manual.
     pub async fn run(self) {
         // An alert can only notice the first step if the counter was there before it.
         for step in ["failover", "failback"] {
@@ -231,7 +231,7 @@ impl Automation {
     }
 }
 
-/// No connection has this address, so the audit trail tells automatic steps from the calls of any person.
+/// No connection has this address, so the audit trail distinguishes automatic steps from any person's calls.
 fn requester() -> Peer<Operator> {
     Peer {
         identity: Operator {

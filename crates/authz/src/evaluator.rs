@@ -85,7 +85,7 @@ fn current_policies_read(state: &State, caller: &Caller, key: &Key, condition_ke
     documents.any(|document| document.condition_keys().any(|read| read == condition_key))
 }
 
-/// What an evaluation uses in place of the stored rows and the request's values.
+/// The substitutes that an evaluation uses for the stored rows and the request's values.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Overrides<'a> {
     /// Replaces the policy of the requested key.

@@ -29,12 +29,12 @@ pub(crate) enum Grants<'a> {
     Only(&'a Grant),
 }
 
-/// What all runs of one search have in common.
+/// The inputs that all runs of one search share.
 #[derive(Clone, Copy)]
 pub(crate) struct Premises<'a> {
     pub(crate) open: Open<'a>,
     pub(crate) grants: Grants<'a>,
-    /// Whether the Allow statements of the resource's policy are ignored, to see what a grant allows by itself.
+    /// Whether the Allow statements of the resource's policy are ignored, to see what a grant alone allows.
     pub(crate) ignores_resource_allows: bool,
 }
 

@@ -23,7 +23,7 @@ const EXPLAINED_GRANTS_MAX: usize = 100;
 pub struct Permission {
     /// The statements or the grant that allow it.
     pub allowed_by: Vec<String>,
-    /// What the call must satisfy. Each begins with "if" or "unless".
+    /// The conditions that the call must satisfy. Each begins with "if" or "unless".
     pub conditions: Vec<String>,
 }
 

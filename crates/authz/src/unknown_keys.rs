@@ -1,4 +1,4 @@
-//! Tells the condition keys that differ from call to call from those that the caller and the key determine.
+//! Distinguishes the condition keys that vary between calls from those that the caller and the key determine.
 
 use crate::condition_keys::is_present_for;
 use crate::identity::allows_session_tags;

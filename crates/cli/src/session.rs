@@ -86,7 +86,7 @@ impl Session {
     }
 
     /// Returns a copy that selects the context of the region that `--for-region` names, for a command that reaches that
-    /// region's stand-ins by itself.
+    /// region's stand-ins on its own.
     pub(crate) fn in_addressed_region(&self) -> Self {
         let Some(region) = &self.options.for_region else {
             return self.clone();

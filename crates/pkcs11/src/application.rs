@@ -16,7 +16,7 @@ const CKF_SERIAL_SESSION: u64 = 0x4;
 const CKU_USER: u64 = 1;
 const CKU_CONTEXT_SPECIFIC: u64 = 2;
 
-/// What the token's process must do for a request. It may handle further requests before it has finished.
+/// The work that a request requires of the token's process, which may handle further requests meanwhile.
 pub enum Step {
     /// Send the response.
     Respond(Response),
@@ -57,7 +57,7 @@ impl Signing {
     }
 }
 
-/// What a response repeats of its request.
+/// The request fields that a response repeats.
 #[derive(Clone, Copy)]
 struct Origin {
     sequence: u32,

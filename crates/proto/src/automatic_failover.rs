@@ -1,4 +1,4 @@
-//! What nodes, `kmsctl setup` and `kmsctl status` must agree on about automatic failover.
+//! Definitions for automatic failover on which nodes, `kmsctl setup` and `kmsctl status` must agree.
 
 use std::ops::RangeInclusive;
 

@@ -35,7 +35,7 @@ pub(crate) enum Topic {
     /// The audit records of what this site did for the caller.
     AuditSearch,
     Aliases,
-    /// What this site knows about the keys that it shares with the caller: its records of them, and its uses.
+    /// This site's data on the keys that it shares with the caller: its records of them, and its uses.
     KeyRecords,
     KnownKeys,
     Material,

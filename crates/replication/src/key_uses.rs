@@ -20,7 +20,7 @@ pub const KEYS_PER_QUESTION_MAX: usize = KEY_USAGES_PER_COMMAND_MAX;
 /// The most nodes that an answer may name as silent.
 const SILENT_NODES_MAX: usize = 32;
 
-/// What the nodes of one site know about the uses of some keys.
+/// The uses of some keys, as known to the nodes of one site.
 #[derive(Debug, Default)]
 pub struct SiteUses {
     /// The uses. A key can appear more than once.

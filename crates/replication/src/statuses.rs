@@ -20,7 +20,8 @@ pub trait StatusSource: Send + Sync {
 }
 
 impl Handle {
-    /// Asks all nodes of a peer at once, and returns the result for each endpoint. Only a node with a quorum responds.
+    /// Queries all of a peer's nodes concurrently, and returns the result for each endpoint. Only a node with a
+    /// quorum responds.
     pub async fn statuses_of(
         &self,
         peer: &Arc<PeerRegion>,

@@ -36,7 +36,7 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 /// A page ends after this time, even if it is empty, because other scans wait for it.
 const PAGE_DURATION_MAX: Duration = Duration::from_millis(100);
 
-/// The grants to one actor that are fetched at once.
+/// The maximum number of grants to one actor that are fetched in one batch.
 const BATCH_GRANTS_MAX: usize = 256;
 
 /// Sorts after the position of every actor.
@@ -127,7 +127,7 @@ fn arn_of(key: &Key, own: &RegionName) -> KeyArn {
     }
 }
 
-/// What one evaluation covers. Its text, `KEY ACTOR` or `KEY ACTOR GRANT`, sorts in the order of evaluation.
+/// The scope of one evaluation. Its text, `KEY ACTOR` or `KEY ACTOR GRANT`, sorts in the order of evaluation.
 #[derive(Clone, Copy)]
 struct Position<'a> {
     key: KeyName,

@@ -24,7 +24,7 @@ const VERSION_BYTES: usize = 16;
 /// A larger file is not recorded, so the playbook never replaces it.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// What is known about one node's folder. `examples/ansible/tasks/files.yml` searches the record for these values.
+/// The known state of one node's folder. `examples/ansible/tasks/files.yml` searches the record for these values.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub(crate) struct NodeFiles {

@@ -22,7 +22,7 @@ pub enum Term<'a> {
     AccessKey(&'a str),
     /// The id of the caller's access key, or of the one that started its session.
     Origin(&'a str),
-    /// What a site did for another region: see [`Event::is_served_for`](crate::Event::is_served_for).
+    /// A site's work for another region: see [`Event::is_served_for`](crate::Event::is_served_for).
     ServedFor {
         /// The other region.
         region: &'a str,

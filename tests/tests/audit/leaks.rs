@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 const OTHER_ACCOUNT: &str = "444455556666";
 
-/// What the leaked key has brought about.
+/// The leaked key and the results of its use.
 struct Leak {
     client: AwsClient,
     administrator: Credentials,

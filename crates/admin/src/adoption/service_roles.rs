@@ -1,6 +1,6 @@
 //! Removes AWS's service-linked roles from the policy of a key that is being adopted.
 //!
-//! Only AWS's own services assume those roles, so naming one admits and denies nobody here. The name cannot stay, because a
+//! Only AWS's own services assume those roles, so naming one affects no caller here. The name cannot stay, because a
 //! stored policy refers to existing principals only, and must be valid when it is read and put again.
 
 use serde_json::Value;
@@ -18,7 +18,7 @@ fn is_service_linked(arn: &str) -> bool {
     arn.contains(":role/aws-service-role/") || arn.contains(":assumed-role/AWSServiceRoleFor")
 }
 
-/// Removes the service-linked roles that do not exist here, and the statements that name nobody else. Returns `None`
+/// Removes the service-linked roles that do not exist here, and the statements that name only those. Returns `None`
 /// if there is no such role, or no statement would remain. `text` must be a well-formed policy.
 pub(super) fn trim(text: &str, exists: impl Fn(&str) -> bool) -> Option<Trimmed> {
     let mut policy: Value = serde_json::from_str(text).ok()?;

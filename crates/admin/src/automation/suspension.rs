@@ -7,7 +7,7 @@ use kms_domain::{Command, KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 
-/// A suspension that was forgotten must end by itself.
+/// A forgotten suspension must end automatically.
 const DURATION_S_MAX: u64 = 7 * 86_400;
 
 impl AdminCall {

@@ -1,4 +1,4 @@
-//! What the planner sees of this node, and of the other members of the council.
+//! The planner's view of this node, and of the other members of the council.
 
 use std::sync::Arc;
 

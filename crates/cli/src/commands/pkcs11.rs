@@ -60,7 +60,7 @@ impl Pkcs11 {
     }
 }
 
-/// Writes to standard error, which p11-kit shares with the program. The prefix tells the two apart.
+/// Writes to standard error, which p11-kit shares with the program. The prefix distinguishes the two.
 fn log(text: &str) {
     output::print_stderr(&format!("kmsctl pkcs11: {text}"));
 }

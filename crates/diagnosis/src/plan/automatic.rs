@@ -32,7 +32,7 @@ pub struct Candidate {
     pub region: String,
     /// Whether the step is a failback.
     pub is_failback: bool,
-    /// What remains to be waited for, or else the condition that blocks the step.
+    /// The remaining wait, or else the condition that blocks the step.
     pub wait: Result<Wait, String>,
 }
 

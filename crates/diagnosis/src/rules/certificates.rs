@@ -72,7 +72,8 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
     .collect()
 }
 
-/// Open connections and peers without the list can hide this until the node restarts, so it fails at once.
+/// Open connections and peers without the list can hide this until the node restarts, so it fails
+/// immediately.
 fn revoked(region: &Region<'_>) -> Option<Problem> {
     let ids = nodes_where(region, |health| {
         health.certificates.iter().any(|listener| listener.revoked)

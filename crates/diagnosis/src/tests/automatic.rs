@@ -43,7 +43,7 @@ fn settings(world: &mut World, region: &str, change: impl Fn(&mut AutomaticFailo
     });
 }
 
-/// What eu-west-1 makes of us-east-1.
+/// The verdict of eu-west-1 on us-east-1.
 fn verdict(world: &World) -> Option<Result<Wait, String>> {
     let mut candidates = automatic_steps(&world.0, EU).into_iter();
     Some(candidates.find(|candidate| candidate.region == US)?.wait)

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 /// Whether a server evaluates `If-None-Match`. It is empty until the first new object has shown that.
 pub(crate) type Conditions = OnceLock<Support>;
 
-/// What a server does with `If-None-Match`.
+/// A server's handling of `If-None-Match`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Support {
     Evaluates,

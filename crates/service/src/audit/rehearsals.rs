@@ -18,7 +18,7 @@ pub struct Rehearsal {
     pub backup_time: jiff::Timestamp,
     /// How long it took.
     pub duration: Duration,
-    /// What it has restored, or why it has failed.
+    /// The state that it restored, or the reason that it failed.
     pub outcome: Result<Rehearsed, String>,
 }
 

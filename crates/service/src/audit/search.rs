@@ -96,7 +96,7 @@ pub struct Page {
     pub events: Vec<(u64, TrailLine)>,
     /// The position of the next page, or `None` on the last page.
     pub next: Option<Position>,
-    /// What could not be searched, with the name of its site. Each is reported on the first page that lacks its events.
+    /// The unsearchable parts, with their sites' names. Each is reported on the first page that lacks its events.
     pub gaps: Vec<(String, Gap)>,
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Caller {
     pub(super) credentials: Credentials,
 }
 
-/// What one seed has created.
+/// The resources created from one seed.
 pub(super) struct World<'a> {
     client: &'a AwsClient,
     accounts: &'a [Account; 2],

@@ -23,7 +23,7 @@ const OPERATIONS: [&str; 6] = [
     "CreateGrant",
 ];
 
-/// What the report has said about one caller's operation on one key.
+/// The report's verdict on one caller's operation on one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Listed {
     No,

@@ -138,7 +138,7 @@ async fn silent_site_holds_up_only_its_call_and_only_for_a_time() -> anyhow::Res
     Ok(())
 }
 
-/// With a client certificate, the token calls the nodes over gRPC, and must find one that works by itself.
+/// With a client certificate, the token calls the nodes over gRPC, and must find a working one on its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn token_avoids_a_silent_node_and_returns_to_it() -> anyhow::Result<()> {
@@ -269,7 +269,7 @@ async fn token_outlasts_the_faults_of_a_credential_process() -> anyhow::Result<(
     let mut token = host.serve_socket("--key alias/signer --timeout 2s").await?;
     let mut program = Program::start(&host)?;
 
-    // The stuck run never ends by itself.
+    // The stuck run never ends on its own.
     program.expect("sign signer", "CKR_FUNCTION_FAILED", "").await?;
     ensure!(
         host.read("token.log")?

@@ -287,7 +287,7 @@ async fn successor_refuses_finally_and_names_what_it_lacks() -> anyhow::Result<(
         "{over_grpc:?}"
     );
 
-    // Another account cannot tell a key that exists from one that does not.
+    // Another account cannot distinguish a key that exists from one that does not.
     let client = AwsClient::new(&sites.cluster, SUCCESSOR, 0)?.signing_for(LOST);
     for key in [&usable, &disabled, &unknown] {
         let response = client.kms(&stranger, "Encrypt", &encrypt(key)).await?;

@@ -99,7 +99,7 @@ async fn key_access_covers_or_names_each_site_through_disasters() -> anyhow::Res
     scene.recover("").await?;
     expect(&scene, &["first", "second"], &[EU, US]).await?;
 
-    // An empty site must not pass for one in which nobody has access.
+    // An empty site must not be mistaken for one in which nobody has access.
     scene.use_and_revoke().await?;
     scene.lose_disks(US, &[1]).await?;
     expect(&scene, &["first", "second"], &[EU]).await?;

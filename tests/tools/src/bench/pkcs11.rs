@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 const HOME: &str = REGIONS[0];
 const DIGEST: [u8; 32] = [0x5a; 32];
 
-/// The number of clients that make handshakes at once. It keeps both workers busy.
+/// The number of clients that make handshakes concurrently. It keeps both workers busy.
 const CLIENTS: usize = 16;
 
 /// Creates a key in a file with its certificate, and imports the key into a SoftHSM token that the workers
@@ -246,8 +246,8 @@ async fn outage(p11_kit: P11Kit, program: &Path, signal: Signal) -> anyhow::Resu
     let client = TlsClient::new(ports.base(), &host.path("signer.pem"))?;
     client.reach_all_workers().await?;
 
-    // Each worker notices the outage by itself. With many clients, as in production, they do so at the same
-    // time.
+    // Each worker notices the outage independently. With many clients, as in production, they do so at the
+    // same time.
     let began = Instant::now();
     cluster.node(&cluster.nodes_of(HOME)[0]).signal(signal)?;
     let clients =

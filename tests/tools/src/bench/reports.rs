@@ -36,7 +36,7 @@ struct Report {
     seconds_max: Option<f64>,
 }
 
-/// What one run of `kmsctl` has cost.
+/// The cost of one run of `kmsctl`.
 struct Cost {
     seconds: f64,
     peak_bytes: u64,

@@ -42,14 +42,14 @@ pub(crate) enum AccessKeysCommand {
         /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
     },
-    /// Disable an access key, so that requests signed with it are rejected; its sessions go on
+    /// Disable an access key, so that requests signed with it are rejected; its sessions continue
     Disable {
         /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,
     },
     /// Stop a leaked access key and its sessions everywhere, and find and revoke what descends from it
     Revoke(Revoke),
-    /// Permanently delete an access key and its secret; its sessions go on
+    /// Permanently delete an access key and its secret; its sessions continue
     Delete {
         /// Access key ID, such as AKIAIOSFODNN7EXAMPLE
         access_key_id: String,

@@ -211,7 +211,7 @@ fn to_json(trace: &Trace) -> Value {
     json!({ "Descendants": trace.rows(), "Gaps": trace.gaps })
 }
 
-/// Makes revocations at every site that responds, and goes on after a failure.
+/// Makes revocations at every site that responds, and continues after a failure.
 struct Revoker<'a> {
     sites: &'a Sites,
     reason: &'a str,

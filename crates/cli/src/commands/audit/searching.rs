@@ -20,7 +20,7 @@ use crate::session::Session;
 /// The polling interval of `tail`.
 const TAIL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a search has left out.
+/// The omissions from a search's results.
 struct Ending {
     gaps: Vec<String>,
     is_truncated: bool,

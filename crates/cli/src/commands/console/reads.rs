@@ -87,7 +87,7 @@ pub(super) enum Read {
         /// The number of records. Without it, the read returns their summary by caller.
         limit: Option<usize>,
     },
-    /// What descends from a leaked access key.
+    /// The descendants of a leaked access key.
     TraceAccessKey {
         access_key_id: String,
         since: Option<String>,

@@ -22,11 +22,11 @@ use super::keys::Keys;
 use super::log;
 use crate::failure::Failure;
 
-/// The most programs that the socket serves at once. Further ones are disconnected, because they would
-/// otherwise hang.
+/// The maximum number of programs that the socket serves concurrently. Further ones are disconnected,
+/// because they would otherwise hang.
 const CONNECTIONS_MAX: usize = 512;
 
-/// The most calls of one program that are in progress at once. Its further threads wait.
+/// The maximum number of concurrent calls from one program. Its other threads wait.
 const CALLS_MAX: usize = 64;
 
 const READ_BYTES: usize = 16 << 10;

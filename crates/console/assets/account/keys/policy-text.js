@@ -147,7 +147,7 @@ export function withoutDeleted(policy, deleted = deletedPrincipalsOf(policy)) {
     if (kept.length === names.length) return [statement];
     const rest = { ...(kept.length > 0 && { AWS: kept }), ...others };
     if (Object.keys(rest).length > 0) return [{ ...statement, [element]: rest }];
-    // A statement for nobody has no effect, and one that exempts nobody applies to everyone.
+    // A statement with no principal has no effect, and one that exempts none applies to everyone.
     return element === "Principal" ? [] : [{ ...statement, NotPrincipal: undefined, Principal: "*" }];
   });
   return JSON.stringify({ ...JSON.parse(policy), Statement }, null, 2);

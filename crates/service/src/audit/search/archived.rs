@@ -1,7 +1,7 @@
 //! Searches an archive for the lines that no responding node has: those beyond the nodes' retention, and those of
 //! nodes that are down or have lost their disks.
 //!
-//! The archive has no index, so each page reads only for a short time, and few pages are read at once.
+//! The archive has no index, so each page reads only for a short time, and few pages are read concurrently.
 
 use super::NODE_BYTES_MAX;
 use super::position::{place_message, place_of};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout_at};
 /// How long one page reads objects.
 const PAGE_DURATION: Duration = Duration::from_millis(400);
 
-/// The most pages that a node reads at once.
+/// The maximum number of pages that a node reads concurrently.
 const PAGES_AT_ONCE_MAX: usize = 2;
 
 /// How long a listing of an archive is used again.
@@ -30,7 +30,7 @@ const LISTING_DURATION: Duration = Duration::from_secs(60);
 /// LookupEvents reaches as far back as in CloudTrail, unless its caller names a start.
 const LOOKUP_MS: u64 = 90 * 86_400_000;
 
-/// What the searches of archives on one node share.
+/// The state that the searches of archives on one node share.
 pub(in crate::audit) struct ArchiveSearches {
     turns: Semaphore,
     /// The latest listing of each site's archive.

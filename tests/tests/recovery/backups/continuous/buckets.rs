@@ -144,7 +144,7 @@ async fn new_bucket_that_denies_parts_is_reported_while_backups_are_small() -> a
     )
     .await?;
 
-    // A new backup starts the next inspection at once.
+    // A new backup starts the next inspection immediately.
     proxy.change_rules(|rules| rules.checks_parts = false);
     scene.cluster.kmsctl(&["backup", "create", "--to-store"])?;
     until("the check to pass", SETTLED, || async {

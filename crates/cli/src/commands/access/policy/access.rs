@@ -76,7 +76,7 @@ impl Access {
         report.finish(merge.gaps(), more)
     }
 
-    /// A table omits the long list of actions, and the key that was asked for. The sites tell its copies apart.
+    /// A table omits the long list of actions, and the requested key. The sites distinguish its copies.
     fn columns(&self) -> Vec<Column> {
         let is_shown = |(heading, _): &&Column| match *heading {
             "ACTIONS" => self.report.csv || !self.question.actions.is_empty(),
