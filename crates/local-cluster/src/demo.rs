@@ -16,18 +16,17 @@ use std::time::{Duration, Instant};
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const MESSAGE: &str = "attack at dawn";
 
-/// Lets the first two regions of a new cluster stand in for each other, and all of three or more fail over after the
-/// shortest delay. Call it before the nodes start.
+/// Gives each region of a new cluster a backup store. Lets the first two stand in for each other, and all of three or
+/// more fail over after the shortest delay. Call it before the nodes start.
 ///
 /// # Errors
 /// If a configuration cannot be read or written.
 pub fn configure(cluster: &Cluster) -> anyhow::Result<()> {
-    let Some(partners) = cluster.regions().get(..2) else {
-        return Ok(());
-    };
+    let partners = cluster.regions().get(..2).unwrap_or_default();
     for node in cluster.nodes() {
         let path = cluster.node(&node).config();
         let mut text = read_text(&path)?;
+        text += "\n[backup]\nfolder = \"../backups\"\n";
         if partners.contains(&node.region) {
             text += &format!("\n[stand_in]\nregions = {partners:?}\nforward_plaintexts = true\n");
         }

@@ -164,7 +164,17 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Start { node } => {
             let cluster = Cluster::open(&state, binaries)?;
             check_node_exists(&cluster, &node)?;
+            let has_data = cluster
+                .node(&node)
+                .data()
+                .read_dir()
+                .is_ok_and(|mut files| files.next().is_some());
             cluster.start(&node)?;
+            if !has_data {
+                return print_line(&format!(
+                    "Started {node} without data. To restore it, run: kmsctl recover"
+                ));
+            }
             cluster.region_ready(&node.region).await?;
             print_line(&format!("{node} is serving."))
         }
