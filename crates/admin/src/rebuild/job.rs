@@ -193,6 +193,7 @@ impl Job {
             }
         }
 
+        config.backup.as_ref().ok_or(ContentsError::NoStore)?;
         let store = BackupStore::open(config)?.with_patience(PATIENCE);
         let newest = Box::pin(store.newest_to_restore(jiff::Timestamp::now(), None)).await?;
         let secret = self.secret.as_ref();

@@ -144,8 +144,9 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
             Vec::from_iter(doubts).join(", ")
         ));
     }
-    if needs_report {
-        phrases.push("see `kmsctl disaster readiness`".to_owned());
+    if needs_report && let Some(partner) = partners.first() {
+        let (lost, to) = (&region.name, &partner.name);
+        phrases.push(format!("see `kmsctl disaster readiness --lost {lost} --to {to}`"));
     }
     if has_kmip {
         phrases

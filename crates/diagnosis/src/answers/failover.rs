@@ -20,7 +20,7 @@ pub(super) fn answer(topology: &Topology<'_>, region: &Region<'_>) -> Option<Ver
     }
     if topology.is_failed_over(region) {
         let text = if links.iter().any(|link| link.peer.automatic_failovers > 0) {
-            "done automatically; the failback follows once the site is back and healthy"
+            "done automatically; the failback follows once the site is back with its disks"
         } else {
             "done; the failback needs `kmsctl recover`"
         };

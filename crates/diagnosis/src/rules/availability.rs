@@ -117,8 +117,8 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     } else {
         (
             "It has not returned.",
-            "If its disks are intact, start its nodes: it rejoins automatically. Otherwise start them empty, or \
-             dismiss it from the council.",
+            "Start its nodes, with empty data folders if their disks are gone. If it will never return, dismiss it from \
+             the council.",
         )
     };
 
@@ -126,7 +126,7 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let witness = links.iter().find(|link| link.from.has_quorum() && link.peer.lost);
     let command = witness.and_then(|link| topology.command(link.from, &["disaster", "status"]));
     let next = if links.iter().any(|link| link.peer.automatic_failovers > 0) {
-        "With its disks, it fails back automatically too. Otherwise run `kmsctl recover`."
+        "With its disks, it fails back automatically. Without them, run `kmsctl recover`."
     } else {
         "Then run `kmsctl recover`."
     };

@@ -78,7 +78,7 @@ fn unconfigured_nodes(region: &Region<'_>) -> Option<Problem> {
     );
     let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)
         .effect("New keys cannot be used while such a node is the leader.")
-        .advice(region.how_to_set("Put [backup]", "Put [backup]"));
+        .advice(region.how_to_set("Put [backup]", "Put [backup], with a `folder` or a `url`,"));
     Some(problem)
 }
 
@@ -113,7 +113,7 @@ fn backup(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
             let summary = format!("No node of {name} is configured to write backups.");
             let problem = Problem::warning(ProblemKind::BackupNotConfigured, region, summary)
                 .effect(effect)
-                .advice(region.how_to_set("Put [backup]", "Put [backup]"));
+                .advice(region.how_to_set("Put [backup]", "Put [backup], with a `folder` or a `url`,"));
             return Some(problem);
         }
         (BackupState::Missing, _) if super::object_stores::is_backup_store_failing(region) => return None,

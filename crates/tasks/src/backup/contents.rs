@@ -108,6 +108,12 @@ pub enum ContentsError {
     /// The backup cannot be read from its bucket.
     #[error(transparent)]
     Bucket(#[from] kms_object_store::Error),
+    /// A node without data has no backup store to restore from.
+    #[error(
+        "the configuration has no [backup] section, so there is nothing to restore from. Add it if the region had a backup \
+         store, or start a node that still has its disk. Otherwise follow docs/runbooks/abandon-region.md"
+    )]
+    NoStore,
     /// The backup store cannot be listed.
     #[error(transparent)]
     Store(#[from] StoreError),
