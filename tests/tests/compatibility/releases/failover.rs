@@ -159,8 +159,12 @@ impl Disaster {
         for call in array(&self.expected["calls"])? {
             let request = json!({ "KeyId": call["key"], "CiphertextBlob": call["blob"] });
             let response = self.call(site, &text(&call["who"]), "Decrypt", request).await?;
+
+            // The release's successor made its refusals retryable. They are now those that the owner gives.
+            let is_refusal = call[phase] == "DependencyTimeoutException";
+            let expected = &call[if is_refusal { "returned" } else { phase }];
             anyhow::ensure!(
-                call[phase] == *decrypt_outcome(&response),
+                expected == decrypt_outcome(&response),
                 "{phase}: {call}: {response}"
             );
         }

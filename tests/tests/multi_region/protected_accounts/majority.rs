@@ -273,7 +273,9 @@ async fn successor_has_the_revocations_that_it_was_down_for() -> anyhow::Result<
 
     sites.promote().await?;
     sites.refuses_caller(STAND_IN, &leaver).await?;
-    sites.stand_in_refuses(&protected).await?;
+    sites
+        .refuses_key(STAND_IN, &protected, "DisabledException")
+        .await?;
     sites.stops_reporting("revocations_unchecked").await?;
     sites.cluster.passed();
     Ok(())
