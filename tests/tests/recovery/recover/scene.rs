@@ -230,8 +230,11 @@ impl Scene {
             ))
             .await?;
         }
+        self.backups_catch_up().await
+    }
 
-        // Like a production region's, the keys must be in a backup store before their loss is a fault.
+    /// As in a production region, a change must be in a backup store before its loss is a fault.
+    pub(super) async fn backups_catch_up(&self) -> anyhow::Result<()> {
         until("the backups to catch up", WITHIN, || async {
             let status = self.status().await?;
             let regions = status["Regions"].as_array().context("no regions")?.iter();

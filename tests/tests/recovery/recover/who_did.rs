@@ -234,6 +234,7 @@ async fn searches_and_leaks_cover_a_stand_in_and_a_lost_site() -> anyhow::Result
     scene.expect(&revoke, 0, "Blocked").await?;
 
     // After a restore, only the archive has the site's own records.
+    scene.backups_catch_up().await?;
     scene.lose_disks(US, &[1, 2]).await?;
     scene.plans("restore").await?;
     scene.recover(super::GONE).await?;
