@@ -176,6 +176,10 @@ async fn use_at_the_stand_in_guards_a_key_against_deletion() -> anyhow::Result<(
             "-c {SUCCESSOR} --for-region {LOST} data-key {key} --spec AES_256 -o json"
         ))?;
     }
+
+    // The condition counts only the uses that a partner reports in time.
+    let last_usage = format!("-c {LOST} keys last-usage {guarded}");
+    sites.prints(&last_usage, "GenerateDataKey").await?;
     let refusal = sites.kmsctl(&format!("-c {LOST} keys disable {guarded}"));
     assert!(format!("{refusal:?}").contains("AccessDenied"), "{refusal:?}");
 
