@@ -128,8 +128,8 @@ macro_rules! state {
         impl StateLoader {
             /// Adds one stored row.
             pub fn add(&mut self, mut row: Row) {
-                self.derived.share_policy(&mut row);
-                self.derived.add_row(&row);
+                self.derived.share_policy(None, &mut row);
+                self.derived.replace_row(None, Some(&row));
                 match row {
                     Row::Region(row) => self.region = Some(row),
                     $(Row::$kind(row) => self.$rows.push(row),)+
@@ -193,7 +193,7 @@ impl State {
                 state.write_row(other.key(), None);
             }
             if own.next_if(|own| own.key() == key).is_none() {
-                state.derived.share_policy(&mut row);
+                state.derived.share_policy(None, &mut row);
                 added.push(row);
             }
         }
@@ -212,7 +212,7 @@ impl State {
     pub fn from_rows(rows: impl IntoIterator<Item = Row>) -> Self {
         let mut state = Self::default();
         for mut row in rows {
-            state.derived.share_policy(&mut row);
+            state.derived.share_policy(None, &mut row);
             state.write_row(row.key(), Some(row));
         }
         state
@@ -227,7 +227,7 @@ impl State {
                 continue;
             }
             if let Some(row) = &mut after {
-                self.derived.share_policy(row);
+                self.derived.share_policy(before.as_ref(), row);
             }
             self.replace(&key, before.as_ref(), after.clone());
             changes.push(RowChange { key, before, after });
@@ -249,12 +249,7 @@ impl State {
             self.count_copies(name, -1);
         }
 
-        if let Some(before) = before {
-            self.derived.remove_row(before);
-        }
-        if let Some(row) = &after {
-            self.derived.add_row(row);
-        }
+        self.derived.replace_row(before, after.as_ref());
         match after {
             Some(row) => self.insert(row),
             None => self.delete(key),

@@ -120,16 +120,52 @@ pub enum Deadline {
 impl Indexes {
     /// Replaces a key's policy with an equal one that is already stored, so that keys created from one
     /// template share its text and its parsed form.
-    pub(crate) fn share_policy(&self, row: &mut Row) {
-        if let Row::Key(key) = row
-            && let Some((stored, _)) = self.keys_per_policy.get_key_value(&key.policy)
-            && !stored.is_shared_with(&key.policy)
-        {
+    pub(crate) fn share_policy(&self, before: Option<&Row>, row: &mut Row) {
+        let Row::Key(key) = row else {
+            return;
+        };
+        let stored = match before {
+            Some(Row::Key(before)) if before.policy == key.policy => Some(&before.policy),
+            _ => self
+                .keys_per_policy
+                .get_key_value(&key.policy)
+                .map(|(stored, _)| stored),
+        };
+
+        if let Some(stored) = stored.filter(|stored| !stored.is_shared_with(&key.policy)) {
             Arc::make_mut(key).policy = stored.clone();
         }
     }
 
-    pub(crate) fn add_row(&mut self, row: &Row) {
+    /// Updates the indexes for a row that is written or removed.
+    pub(crate) fn replace_row(&mut self, before: Option<&Row>, after: Option<&Row>) {
+        if let Some(before) = before {
+            self.remove_row(before);
+        }
+        if let Some(after) = after {
+            self.add_row(after);
+        }
+        self.move_key(before.and_then(as_key), after.and_then(as_key));
+    }
+
+    /// Updates the indexes that have an entry for every key. They are large, and most changes leave a key's entries as
+    /// they are.
+    fn move_key(&mut self, before: Option<&Key>, after: Option<&Key>) {
+        let [old_policy, new_policy] = [before, after].map(|key| key.map(|key| &key.policy));
+        if old_policy != new_policy {
+            if let Some(policy) = old_policy.filter(|policy| !policy.is_empty()) {
+                decrement(&mut self.keys_per_policy, policy);
+            }
+            if let Some(policy) = new_policy.filter(|policy| !policy.is_empty()) {
+                *self.keys_per_policy.entry(policy.clone()).or_insert(0) += 1;
+            }
+        }
+
+        self.tenures.replace(before, after);
+        self.key_lists.replace(before, after);
+    }
+
+    fn add_row(&mut self, row: &Row) {
         self.disputed.extend(disputed_record(row));
         self.failbacks.insert(row);
         self.alias_checksums.toggle(row);
@@ -174,7 +210,7 @@ impl Indexes {
         }
     }
 
-    pub(crate) fn remove_row(&mut self, row: &Row) {
+    fn remove_row(&mut self, row: &Row) {
         if let Some(record) = disputed_record(row) {
             self.disputed.remove(&record);
         }
@@ -216,13 +252,8 @@ impl Indexes {
 
     fn add_key(&mut self, key: &Key) {
         *self.keys_per_account.entry(key.name.account).or_insert(0) += 1;
-        if !key.policy.is_empty() {
-            *self.keys_per_policy.entry(key.policy.clone()).or_insert(0) += 1;
-        }
-        self.tenures.insert(key);
         self.keys_by_store.extend(store_entry(key));
 
-        self.key_lists.insert(key);
         self.kmip.insert(key);
         self.kmip_attributes.insert(key);
         self.revoked_replicas.insert(key);
@@ -245,10 +276,6 @@ impl Indexes {
 
     fn remove_key(&mut self, key: &Key) {
         decrement(&mut self.keys_per_account, &key.name.account);
-        if !key.policy.is_empty() {
-            decrement(&mut self.keys_per_policy, &key.policy);
-        }
-        self.tenures.remove(key);
 
         for deadline in deadlines_of(key) {
             self.deadlines.remove(&deadline);
@@ -258,7 +285,6 @@ impl Indexes {
         self.unconfirmed.remove(&key.name);
         self.pending_disables.remove(&key.name);
 
-        self.key_lists.remove(key);
         self.kmip.remove(key);
         self.kmip_attributes.remove(key);
         self.revoked_replicas.remove(key);
@@ -407,6 +433,13 @@ impl Indexes {
         }
         self.named_grants.remove(&(row.key, hash_terms(row), row.id));
         decrement(&mut self.grants_per_key, &row.key);
+    }
+}
+
+fn as_key(row: &Row) -> Option<&Key> {
+    match row {
+        Row::Key(key) => Some(key),
+        _ => None,
     }
 }
 

@@ -69,18 +69,23 @@ pub(crate) struct KeyLists {
 }
 
 impl KeyLists {
-    pub(super) fn insert(&mut self, key: &Key) {
-        let group = (key.name.account, Group::of(key));
-        self.groups.entry(group).or_default().insert(key.name.key_id);
-    }
+    pub(super) fn replace(&mut self, before: Option<&Key>, after: Option<&Key>) {
+        let entry = |key: &Key| ((key.name.account, Group::of(key)), key.name.key_id);
+        let (old, new) = (before.map(entry), after.map(entry));
+        if old == new {
+            return;
+        }
 
-    pub(super) fn remove(&mut self, key: &Key) {
-        let group = (key.name.account, Group::of(key));
-        if let Some(ids) = self.groups.get_mut(&group) {
-            ids.remove(&key.name.key_id);
+        if let Some((group, id)) = old
+            && let Some(ids) = self.groups.get_mut(&group)
+        {
+            ids.remove(&id);
             if ids.is_empty() {
                 self.groups.remove(&group);
             }
+        }
+        if let Some((group, id)) = new {
+            self.groups.entry(group).or_default().insert(id);
         }
     }
 

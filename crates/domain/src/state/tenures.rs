@@ -52,21 +52,22 @@ impl Tenure {
 pub(crate) struct TenureIndex(OrdMap<Tenure, OrdSet<KeyName>>);
 
 impl TenureIndex {
-    pub(super) fn insert(&mut self, key: &Key) {
-        if let Some(tenure) = Tenure::of(key) {
-            self.0.entry(tenure).or_default().insert(key.name);
-        }
-    }
-
-    pub(super) fn remove(&mut self, key: &Key) {
-        let Some(tenure) = Tenure::of(key) else {
+    pub(super) fn replace(&mut self, before: Option<&Key>, after: Option<&Key>) {
+        let [old, new] = [before, after].map(|key| key.and_then(|key| Some((Tenure::of(key)?, key.name))));
+        if old == new {
             return;
-        };
+        }
 
-        let names = self.0.entry(tenure.clone()).or_default();
-        names.remove(&key.name);
-        if names.is_empty() {
-            self.0.remove(&tenure);
+        if let Some((tenure, name)) = old
+            && let Some(names) = self.0.get_mut(&tenure)
+        {
+            names.remove(&name);
+            if names.is_empty() {
+                self.0.remove(&tenure);
+            }
+        }
+        if let Some((tenure, name)) = new {
+            self.0.entry(tenure).or_default().insert(name);
         }
     }
 }
