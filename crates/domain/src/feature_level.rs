@@ -240,3 +240,12 @@ pub const AUTOMATIC_FAILOVER_LEVEL: u32 = 15;
 /// Audit records name the access key that started a session, and every node hides it from other accounts. A search finds
 /// a caller by every name, and any node can continue one in an archive or a stand-in.
 pub const WIDE_SEARCH_LEVEL: u32 = 15;
+
+/// A claimant does not ask a witness, which would always yield.
+pub(crate) const IMPLIED_YIELDS_LEVEL: u32 = 15;
+
+/// The owner of a protected key that has not changed since the failover rejoins it without a claim.
+pub(crate) const REJOINING_LEVEL: u32 = 15;
+
+/// One log entry can begin the handovers of many keys.
+pub const HANDOVER_BATCHES_LEVEL: u32 = 15;

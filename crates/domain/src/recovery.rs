@@ -17,6 +17,7 @@ pub(crate) mod lost_materials;
 pub(crate) mod lost_revocations;
 pub(crate) mod missed_handover;
 pub mod partners;
+pub(crate) mod rejoining;
 pub(crate) mod release;
 mod restore;
 mod restored_access;

@@ -248,6 +248,7 @@ impl Wire for Receipt {
             grant: None,
             returned: self.returned.to_field(),
             cancelled: self.cancelled.to_field(),
+            rejoined: self.rejoined.to_field(),
         }
     }
 
@@ -265,6 +266,7 @@ impl Wire for Receipt {
             complete: message.complete,
             returned: Field::from_field(message.returned, name)?,
             cancelled: Field::from_field(message.cancelled, name)?,
+            rejoined: Field::from_field(message.rejoined, "incarnation")?,
         })
     }
 }

@@ -7,7 +7,9 @@ use crate::call::AdminCall;
 use crate::council::region_name;
 use crate::identities::parse_field;
 use futures_util::{StreamExt, stream};
-use kms_domain::model::command::UpdatePrimaryRegion;
+use kms_domain::feature_level::HANDOVER_BATCHES_LEVEL;
+use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
+use kms_domain::model::command::{BeginHandovers, UpdatePrimaryRegion};
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::key_state::KeyState;
 use kms_domain::model::multi_region::RecordId;
@@ -17,12 +19,13 @@ use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use kms_raft::View;
 use kms_service::change::AuthorizedChange;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The most moves that one call starts.
-const KEYS_PER_CALL: usize = 500;
+const KEYS_PER_CALL: usize = 1_000;
 
 /// The marker of the page after the last key. No key's name looks like it.
 const ACCOUNTS_MARKER: &str = "accounts";
@@ -65,6 +68,7 @@ impl AdminCall {
                 format!("{region} has not returned, so no key can move to it: see `kmsctl disaster status`");
             return Err(KmsError::IdentityConflict(text).into());
         }
+        drop(view);
 
         if is_at_accounts {
             return Box::pin(self.give_back_accounts(&region)).await;
@@ -95,11 +99,32 @@ impl AdminCall {
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
-        let (begun, refused) = self
-            .begin_moves(new, &region, request.keeps_imported_material)
+        let has_batches = view
+            .state
+            .region()
+            .is_some_and(|own| own.feature_level >= HANDOVER_BATCHES_LEVEL);
+        let batch_keys = if has_batches { KEYS_PER_SETTLEMENT_MAX } else { 1 };
+        drop(view);
+
+        let batches: Vec<_> = new
+            .chunks(batch_keys)
+            .map(|keys| self.begin_moves(keys, &region, request.keeps_imported_material))
+            .collect();
+        let refusals: Vec<_> = stream::iter(batches)
+            .buffered(CONCURRENT_MOVES_MAX)
+            .concat()
             .await;
+        let refusals = BTreeMap::from_iter(refusals);
+
         let mut awaited = earlier.clone();
-        awaited.extend(begun);
+        awaited.extend(new.iter().filter(|key| !refusals.contains_key(key)));
+        let refused = refusals
+            .into_iter()
+            .map(|(key, reason)| v1::KeyRefusal {
+                key: key.to_string(),
+                reason,
+            })
+            .collect();
 
         let view = self.await_moves(&awaited, &region).await;
         let mut response = v1::GiveBackKeysResponse {
@@ -147,38 +172,52 @@ impl AdminCall {
         false
     }
 
-    /// Returns the keys whose move has begun, and the reasons why the others were refused.
+    /// Begins the moves of a batch of keys. Returns those that could not begin, each with the reason.
     async fn begin_moves(
         &self,
-        keys: Vec<KeyName>,
+        keys: &[KeyName],
         region: &RegionName,
         keeps_imports: bool,
-    ) -> (Vec<KeyName>, Vec<v1::KeyRefusal>) {
-        let moves = keys
-            .clone()
-            .into_iter()
-            .map(|key| self.begin_move(key, region, keeps_imports));
-        let results: Vec<Result<(), OperationError>> =
-            stream::iter(moves).buffered(CONCURRENT_MOVES_MAX).collect().await;
-
-        let mut begun = Vec::new();
-        let mut refused = Vec::new();
-        for (key, result) in keys.into_iter().zip(results) {
-            match result {
-                Err(error) => refused.push(v1::KeyRefusal {
-                    key: key.to_string(),
-                    reason: error.to_string(),
+    ) -> Vec<(KeyName, String)> {
+        let begun = self.step(|allowed| {
+            let state = allowed.state();
+            let handover = |key: &KeyName| self.handover(state, *key, region, keeps_imports);
+            let command = match keys {
+                [key] => Command::UpdatePrimaryRegion(handover(key)?),
+                _ => Command::BeginHandovers(BeginHandovers {
+                    handovers: keys.iter().filter_map(|key| handover(key).ok()).collect(),
                 }),
-                Ok(()) => begun.push(key),
-            }
-        }
-        (begun, refused)
+            };
+            Ok(AuthorizedChange::new(allowed, command))
+        });
+        let begun = match begun.await {
+            Ok(begun) => begun,
+            Err(error) => return keys.iter().map(|key| (*key, error.to_string())).collect(),
+        };
+
+        // A key that has neither left nor begun to was passed over. Trying it again shows why.
+        let state = begun.state();
+        let has_stayed = |name: &&KeyName| {
+            !is_moving(state, name, region) && state.key(name).is_none_or(|key| !key.is_replica())
+        };
+        let refusal = |key: &KeyName| {
+            let error = self.handover(state, *key, region, keeps_imports).err()?;
+            Some((*key, error.to_string()))
+        };
+        keys.iter().filter(has_stayed).filter_map(refusal).collect()
     }
 
     /// Moves one key's primary role to `target`, or waits for such a move that has already begun.
     pub(crate) async fn move_primary(&self, key: KeyName, target: &RegionName) -> Result<(), OperationError> {
         if !is_moving(&self.raft.view().state, &key, target) {
-            self.begin_move(key, target, false).await?;
+            let begun = self.step(|allowed| {
+                let handover = self.handover(allowed.state(), key, target, false)?;
+                Ok(AuthorizedChange::new(
+                    allowed,
+                    Command::UpdatePrimaryRegion(handover),
+                ))
+            });
+            begun.await?;
         }
         let view = self.await_moves(&[key], target).await;
         if is_moving(&view.state, &key, target) {
@@ -196,38 +235,40 @@ impl AdminCall {
     /// view.
     async fn await_moves(&self, keys: &[KeyName], target: &RegionName) -> Arc<View> {
         let mut views = self.raft.watch_views();
-        let finished = views.wait_for(|view| !keys.iter().any(|key| is_moving(&view.state, key, target)));
+        let mut remaining = keys.iter().peekable();
+        let finished = views.wait_for(|view| {
+            while remaining
+                .next_if(|key| !is_moving(&view.state, key, target))
+                .is_some()
+            {}
+            remaining.peek().is_none()
+        });
         drop(tokio::time::timeout(MOVES_TIMEOUT, finished).await);
         self.raft.view()
     }
 
-    /// Starts moving one key's primary role to `target`.
-    async fn begin_move(
+    /// Builds the command that moves one key's primary role to `target`, if that is allowed.
+    fn handover(
         &self,
+        state: &State,
         name: KeyName,
         target: &RegionName,
         keeps_imports: bool,
-    ) -> Result<(), OperationError> {
-        let begun = self.step(|allowed| {
-            let state = allowed.state();
-            let (key, arn) = state.existing_key(&name)?;
-            if keeps_imports && state.failback_erases_material(key) {
-                let text = "moving it would erase the material that was imported here";
-                return Err(KmsError::IdentityConflict(text.to_owned()).into());
-            }
+    ) -> Result<UpdatePrimaryRegion, OperationError> {
+        let (key, arn) = state.existing_key(&name)?;
+        if keeps_imports && state.failback_erases_material(key) {
+            let text = "moving it would erase the material that was imported here";
+            return Err(KmsError::IdentityConflict(text.to_owned()).into());
+        }
 
-            let (from, to) = state.next_epoch(key, &arn, target)?;
-            let command = UpdatePrimaryRegion {
-                key: name,
-                target: target.clone(),
-                proof: self.keyring.sign_handover(state, &name, from, to)?,
-            };
-            Ok(AuthorizedChange::new(
-                allowed,
-                Command::UpdatePrimaryRegion(command),
-            ))
-        });
-        begun.await.map(drop)
+        let (from, to) = state.next_epoch(key, &arn, target)?;
+        let handover = UpdatePrimaryRegion {
+            key: name,
+            target: target.clone(),
+            proof: self.keyring.sign_handover(state, &name, from, to)?,
+        };
+        state.check_handover(&handover)?;
+        Ok(handover)
     }
 }
 

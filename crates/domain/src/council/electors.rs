@@ -2,6 +2,7 @@
 //! yield names.
 
 use crate::State;
+use crate::feature_level::IMPLIED_YIELDS_LEVEL;
 use crate::model::council::{CouncilMember, Resolution};
 use crate::vocabulary::{Epoch, RegionName, first_counter};
 
@@ -57,6 +58,21 @@ pub(crate) fn electors(state: &State) -> Vec<&RegionName> {
         .into_iter()
         .flat_map(|(region, newest)| electors_of(state, newest, &region.name));
     electors.map(|member| &member.region).collect()
+}
+
+/// Those of this region's electors whose yields go without saying.
+///
+/// A witness has no copy of any key, so it would yield to every claim, and asking it would cost a round trip and a
+/// signature for each key. A site below this level still needs that signature, and has no exchange with this one.
+pub(crate) fn implied_electors(state: &State) -> Vec<&RegionName> {
+    let mut sites = state.sites().filter(|site| state.is_member(&site.name));
+    if !state.has_level(IMPLIED_YIELDS_LEVEL) || !sites.all(|site| state.exchange(&site.name).is_some()) {
+        return Vec::new();
+    }
+
+    let mut witnesses = electors(state);
+    witnesses.retain(|elector| state.is_witness(elector));
+    witnesses
 }
 
 /// The source epoch of a member's yield: the last counter before the resolution's generation. This lets a

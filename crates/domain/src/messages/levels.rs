@@ -4,7 +4,7 @@
 use super::AnyShipment;
 use crate::feature_level::{
     ACCOUNT_FAILBACK_LEVEL, AUTOMATIC_FAILOVER_LEVEL, CANCELLATIONS_LEVEL, DECIDED_REVOCATIONS_LEVEL,
-    DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL, MERGED_CHANGES_LEVEL, PARCELS_LEVEL,
+    DEFAULT_PROTECTION_LEVEL, IDENTIFIED_STATUS_LEVEL, MERGED_CHANGES_LEVEL, PARCELS_LEVEL, REJOINING_LEVEL,
 };
 use crate::model::council::Motion;
 use crate::model::key::Key;
@@ -56,6 +56,7 @@ impl Command {
                 _ => None,
             },
             Self::NoteReceipt(receipt) if !receipt.cancelled.is_empty() => Some(CANCELLATIONS_LEVEL),
+            Self::NoteReceipt(receipt) if receipt.rejoined.is_some() => Some(REJOINING_LEVEL),
             Self::AcceptIdentity(shipment) if !shipment.record.deactivations().is_empty() => {
                 Some(IDENTIFIED_STATUS_LEVEL)
             }

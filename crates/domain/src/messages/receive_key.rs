@@ -11,12 +11,13 @@ use crate::model::multi_region::{
 use crate::model::recovery::Claim;
 use crate::model::rows::{PeerRegion, Region};
 use crate::multi_region::keys::deletions::has_cancelled;
-use crate::multi_region::keys::epoch_chain::{former_signer_of, signer_of};
+use crate::multi_region::keys::epoch_chain::{former_signer_of, is_implied_yield, signer_of};
 use crate::multi_region::keys::examine::examine;
 use crate::multi_region::keys::incoming::{check_addresses, record_view, refused};
 use crate::multi_region::keys::linking::with_own_arn;
 use crate::multi_region::keys::outgoing::possession_of;
 use crate::multi_region::peer_crypto::{MaterialBinding, PossessionContext, Reseal};
+use crate::recovery::rejoining::{addressed_to_unchanged_copy, report_rejoining};
 use std::sync::Arc;
 
 /// Verifies a shipment and rewraps its materials, for proposal as [`crate::Command::AcceptShipment`]. Returns
@@ -41,6 +42,9 @@ pub fn receive<R: Reseal>(
         )));
     }
     check_addresses(state, region, shipment)?;
+
+    let addressed = addressed_to_unchanged_copy(state, shipment);
+    let shipment = addressed.as_ref().unwrap_or(shipment);
 
     let body = match &shipment.body {
         ShipmentBody::ReplicaGone { incarnation } => ShipmentBody::ReplicaGone {
@@ -142,7 +146,7 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
         .and_then(|key| key.multi_region.as_deref())
         .filter(|copy| copy.incarnation == incarnation);
     let held = |m: &&MaterialInRecord<M>| state.material(&shipment.key, &m.material_id).is_some();
-    Receipt {
+    let mut receipt = Receipt {
         from: shipment.to.clone(),
         key: shipment.key,
         stamp,
@@ -154,8 +158,11 @@ pub fn receipt<M>(state: &State, shipment: &Shipment<M>, outcome: AcceptOutcome)
         complete: copy.is_some_and(|copy| !copy.creating),
         returned: returned_settings(state, shipment, &outcome),
         cancelled: returned_cancellations(state, shipment),
+        rejoined: None,
         outcome,
-    }
+    };
+    report_rejoining(state, shipment, &mut receipt);
+    receipt
 }
 
 /// The settings of a copy that has followed the shipped record, and has kept edits that the record lacks.
@@ -194,8 +201,13 @@ fn verified_suffix<'a, R: Reseal>(
     proofs: &'a [HandoverProof],
     reseal: &R,
 ) -> &'a [HandoverProof] {
+    let copy = state.key(key).and_then(|key| key.multi_region.as_deref());
     let verifies = |proof: &HandoverProof| {
-        let has_signed = |signer| reseal.verify_handover(region, signer, key, proof);
+        // The stored proofs were verified when they arrived.
+        let is_stored = copy.is_some_and(|copy| copy.proofs.contains(proof));
+        let has_signed = |signer| {
+            is_stored || is_implied_yield(state, proof) || reseal.verify_handover(region, signer, key, proof)
+        };
         signer_of(state, region, proof).is_some_and(has_signed)
             || former_signer_of(state, proof).is_some_and(has_signed)
     };

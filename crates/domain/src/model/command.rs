@@ -373,6 +373,13 @@ pub struct UpdatePrimaryRegion {
     pub proof: HandoverProof,
 }
 
+/// UpdatePrimaryRegion of many keys, in a failback. A key whose handover is not allowed stays as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BeginHandovers {
+    /// At most [`crate::limits::KEYS_PER_SETTLEMENT_MAX`].
+    pub handovers: Vec<UpdatePrimaryRegion>,
+}
+
 /// Creates an account. The region that applies the command becomes its home region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateAccount {

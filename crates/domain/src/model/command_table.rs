@@ -81,7 +81,9 @@ macro_rules! every_command {
             /// UpdatePrimaryRegion, on the primary.
             1 Keeps UpdatePrimaryRegion(UpdatePrimaryRegion) {
                 key, target, proof
-            } by update_primary_region::handle(proposal);
+            } by update_primary_region::handle();
+            /// The same for a batch of keys.
+            15 Keeps BeginHandovers(BeginHandovers) { handovers } by update_primary_region::handle_batch();
             /// Applies a shipment about a key from another region.
             1 Edits AcceptShipment(Box<Shipment<WrappedMaterial>>) by accept_shipment::handle(proposal);
             /// Records a peer's receipt for a shipment about a key.

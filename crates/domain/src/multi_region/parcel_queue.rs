@@ -29,7 +29,10 @@ pub(crate) fn queue_for_recipients(
     // for its target anyway.
     let command = &proposal.command;
     let is_urgent = (proposal.principal.is_some() || command.access() == CommandAccess::Removes)
-        && !matches!(command, Command::UpdatePrimaryRegion(_));
+        && !matches!(
+            command,
+            Command::UpdatePrimaryRegion(_) | Command::BeginHandovers(_)
+        );
     let mut regional = regional_changes(state, changes, is_urgent);
 
     let may_revoke = is_urgent

@@ -114,6 +114,7 @@ pub(super) fn record_takeover(state: &State, held: &Key, copy: &mut MultiRegion)
     });
     let surplus = copy.takeovers.len().saturating_sub(TAKEOVERS_MAX);
     copy.takeovers.drain(..surplus);
+    copy.takeovers.shrink_to_fit();
     if let Some(owner) = held.owner() {
         copy.lost_home = state.is_partner_copy(held).then(|| owner.clone());
     } else if copy.role == Role::Replica {

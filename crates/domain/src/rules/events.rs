@@ -62,7 +62,10 @@ fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Opti
         .multi_region
         .as_deref()
         .zip(after.multi_region.as_deref())?;
-    let differs = old.epoch.region != new.epoch.region
+
+    // Callers do not see the primary role of a protected key, and a failback moves that of every key twice.
+    let has_moved = old.epoch.region != new.epoch.region && after.owner().is_none();
+    let differs = has_moved
         || before.enabled != after.enabled
         || before.deletion.is_some() != after.deletion.is_some()
         || before.rotation.automatic != after.rotation.automatic

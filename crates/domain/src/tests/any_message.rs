@@ -274,6 +274,7 @@ fn receipts() -> impl Strategy<Value = Command> {
                 incarnation,
                 returned: None,
                 cancelled: Vec::new(),
+                rejoined: None,
                 materials_held,
                 complete,
                 outcome,

@@ -256,6 +256,7 @@ impl Replica {
             incarnation: Incarnation([6; 16]),
             returned: None,
             cancelled: Vec::new(),
+            rejoined: None,
             materials_held: Vec::new(),
             complete: false,
             outcome,

@@ -96,6 +96,7 @@ impl Home {
             incarnation: Incarnation([incarnation; 16]),
             returned: None,
             cancelled: Vec::new(),
+            rejoined: None,
             materials_held: self
                 .region
                 .state

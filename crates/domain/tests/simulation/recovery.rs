@@ -14,6 +14,7 @@ pub(crate) mod protected_keys;
 mod recovered_keys;
 mod recovered_primaries;
 pub(crate) mod reformed_council;
+mod rejoining;
 pub(crate) mod restored_alone;
 pub(crate) mod restored_at_any_step;
 pub(crate) mod restored_region;

@@ -322,6 +322,7 @@ fn receipt() -> Receipt {
         incarnation: incarnation(),
         returned: None,
         cancelled: Vec::new(),
+        rejoined: None,
         materials_held: vec![material_id(), MaterialId([0x23; 32])],
         complete: true,
         outcome: AcceptOutcome::HandoverDeclined {

@@ -3,14 +3,14 @@
 use kms_domain::messages::{AnyReceipt, AnyShipment};
 use kms_domain::model::backup::{AdoptBackupStore, AdoptedStore, RecoverKey, SettledHistory};
 use kms_domain::model::command::{
-    AbandonReplicas, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateKeyFor, CreateServiceKey,
-    DeleteAlias, DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant, ExcludeReplicas,
-    ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage, PledgeBallot, Pulse,
-    PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal, RecordLastUses,
-    RecordPredecessor, RecordRestoredCopy, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey, RequireBackup,
-    RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus, SetAlias,
-    SettleAside, SettleLoss, SuspendFailover, TagResource, TakeHomes, UntagResource, UpdateKeyDescription,
-    UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
+    AbandonReplicas, BeginHandovers, Bootstrap, CreateAccessKey, CreateAccount, CreateKey, CreateKeyFor,
+    CreateServiceKey, DeleteAlias, DeleteImportedKeyMaterial, DisableLinkedKey, EnableKeyRotation, EndGrant,
+    ExcludeReplicas, ImportKeyMaterial, JoinCouncil, LiftFence, LinkKey, NewMaterial, NoteKeyUsage,
+    PledgeBallot, Pulse, PutKeyPolicy, RaiseFeatureLevel, RecordBackupProgress, RecordDismissal,
+    RecordLastUses, RecordPredecessor, RecordRestoredCopy, RemakeReplicas, RenewPeerHpkeKey, ReplicateKey,
+    RequireBackup, RestoreBlocks, RotateKey, ScheduleKeyDeletion, SetAccessKeyStatus, SetAccountStatus,
+    SetAlias, SettleAside, SettleLoss, SuspendFailover, TagResource, TakeHomes, UntagResource,
+    UpdateKeyDescription, UpdatePeerBlocks, UpdatePrimaryRegion, VoteForMotion,
 };
 use kms_domain::model::multi_region::{
     AccessKeyRecord, AccountRecord, IdentityReceipt, IdentityRecord, IdentityShipment, KnownMaterial, Link,
@@ -79,6 +79,7 @@ sampled! {
     RotateKey { key, material }
     ReplicateKey { key, region, incarnation, description, policy, tags }
     UpdatePrimaryRegion { key, target, proof }
+    BeginHandovers { handovers }
     ImportKeyMaterial {
         key, token, request_sha256, import_type, matched, material, commitment, expires, description,
     }
@@ -99,7 +100,7 @@ sampled! {
         abandoned, is_adopted, history,
     }
     SharedImport { pending, materials, terms }
-    Receipt { from, key, stamp, incarnation, materials_held, outcome, complete, returned, cancelled }
+    Receipt { from, key, stamp, incarnation, materials_held, outcome, complete, returned, cancelled, rejoined }
 }
 
 impl<M: Sample> Sample for MaterialInRecord<M> {
@@ -208,7 +209,7 @@ impl<M: Sample> Sample for AccessKeyRecord<M> {
 }
 
 /// The number of `Command` variants.
-pub(super) const COMMAND_KINDS: usize = 126;
+pub(super) const COMMAND_KINDS: usize = 127;
 
 /// The number of a command's kind, below [`COMMAND_KINDS`].
 pub(super) const fn command_kind(command: &Command) -> usize {
@@ -339,6 +340,7 @@ pub(super) const fn command_kind(command: &Command) -> usize {
         Command::ChangePeerKey(_) => 120,
         Command::ListLostRevocations(_) => 124,
         Command::SuspendFailover(_) => 125,
+        Command::BeginHandovers(_) => 126,
     }
 }
 
@@ -471,6 +473,7 @@ impl Sample for Command {
             120 => Self::ChangePeerKey(source.draw()),
             124 => Self::ListLostRevocations(source.draw()),
             125 => Self::SuspendFailover(source.draw()),
+            126 => Self::BeginHandovers(source.draw()),
             _ => Self::RecordLastUses(source.draw()),
         }
     }

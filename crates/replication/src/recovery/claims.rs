@@ -98,6 +98,8 @@ struct Failover {
     waiting: Option<WaitingOrphans>,
     /// The keys that the last scans found, and that have not been proposed yet.
     unsettled: VecDeque<KeyName>,
+    /// The generation and the number of orphans at the last scan, and since when they have been so.
+    orphans_since: Option<((u64, usize), Instant)>,
     orphan_scan: Option<Scan>,
     key_scan: Option<Scan>,
     identity_scan: Option<Scan>,
@@ -150,12 +152,36 @@ impl Failover {
         }
 
         self.waiting = None;
-        let orphans = scan(state, |state| {
-            state.orphans_to_claim().map(|key| key.name).collect()
-        })
-        .await;
+        let select: fn(&State) -> Vec<KeyName> = if self.expects_records(shared, state) {
+            |state| {
+                let changed = state
+                    .orphans_to_claim()
+                    .filter(|key| !state.can_rejoin_unchanged(key));
+                changed.map(|key| key.name).collect()
+            }
+        } else {
+            |state| state.orphans_to_claim().map(|key| key.name).collect()
+        };
+        let orphans = scan(state, select).await;
         self.orphan_scan = Some(Scan::finished_now(generation));
         orphans
+    }
+
+    /// Whether a region before this one has records left to send, and they keep reducing the orphans. The unchanged
+    /// keys then need no claim.
+    fn expects_records(&mut self, shared: &Shared, state: &State) -> bool {
+        let orphans = (state.generation(), state.orphan_count());
+        let (_, since) = *self.orphans_since.insert(match self.orphans_since {
+            Some((earlier, since)) if earlier == orphans => (earlier, since),
+            _ => (orphans, Instant::now()),
+        });
+
+        let is_sending = |region: &&RegionName| {
+            let heartbeat = shared.heartbeats.of(region).filter(|last| last.problem.is_none());
+            let response = heartbeat.and_then(|heartbeat| heartbeat.response);
+            response.is_some_and(|response| response.pending_records > 0)
+        };
+        since.elapsed() < STALL_TIMEOUT && state.preceding_regions().iter().any(is_sending)
     }
 
     /// Returns the keys whose changes a loss has blocked, and the handovers to relay, after each new resolution and

@@ -26,7 +26,7 @@ use crate::{json as message, output};
 /// The time limit for `settle`, which fetches and verifies all resolutions.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time limit for one `give-back` request, which starts several hundred moves.
+/// The time limit for one `give-back` request, which starts up to a thousand moves.
 const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The text that the operator confirms before rolled-back changes are discarded.

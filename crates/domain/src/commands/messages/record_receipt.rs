@@ -9,6 +9,7 @@ use crate::multi_region::keys::receipts::apply_record_receipt;
 use crate::multi_region::keys::reports::{apply_deletion_report_receipt, apply_import_report_receipt};
 use crate::recovery::abandonment::apply_notice_receipt;
 use crate::recovery::claims::receipts::apply_claim_receipt;
+use crate::recovery::rejoining::{apply_rejoining, rejoined_key};
 use crate::rules::region::current_region;
 use crate::vocabulary::Incarnation;
 use crate::{Changes, Effect, KmsError, Proposal, Reply, State};
@@ -49,6 +50,9 @@ pub(crate) fn handle(state: &State, proposal: &Proposal, receipt: &Receipt) -> O
             if orphan.is_none() {
                 apply_import_report_receipt(state, receipt, &mut changes);
             }
+        }
+        Some(_) if let Some(key) = rejoined_key(state, receipt) => {
+            apply_rejoining(state, proposal, receipt, key, &mut changes);
         }
         Some(stamp) => apply_record_receipt(state, region, proposal, receipt, stamp, &mut changes),
     }

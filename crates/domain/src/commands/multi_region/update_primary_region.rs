@@ -3,8 +3,8 @@
 
 use crate::commands::Outcome;
 use crate::feature_level::RETIREMENT_LEVEL;
-use crate::limits::HANDOVER_PROOFS_MAX;
-use crate::model::command::UpdatePrimaryRegion;
+use crate::limits::{HANDOVER_PROOFS_MAX, KEYS_PER_SETTLEMENT_MAX};
+use crate::model::command::{BeginHandovers, UpdatePrimaryRegion};
 use crate::model::error::StateProblem;
 use crate::model::key::Key;
 use crate::model::multi_region::{Handover, MultiRegion, Replica, ReplicaPhase};
@@ -13,23 +13,60 @@ use crate::rules::keys::count_authz_change;
 use crate::rules::primary::deciding_primary;
 use crate::rules::region::current_region;
 use crate::vocabulary::{Epoch, KeyArn, RegionName};
-use crate::{Changes, KmsError, Operation, Proposal, State, UsableKey};
+use crate::{Changes, KmsError, Operation, Reply, State, UsableKey};
+
+/// Begins one handover.
+pub(crate) fn handle(state: &State, command: &UpdatePrimaryRegion) -> Outcome {
+    let mut changes = Changes::none();
+    let reply = begin_handover(state, command, &mut changes)?;
+    Ok((reply, changes))
+}
+
+/// Begins the handovers that are allowed. The proposer finds the reasons for the others with [`State::check_handover`].
+pub(crate) fn handle_batch(state: &State, command: &BeginHandovers) -> Outcome {
+    if command.handovers.len() > KEYS_PER_SETTLEMENT_MAX {
+        return Err(KmsError::Validation(format!(
+            "at most {KEYS_PER_SETTLEMENT_MAX} keys can move in one command"
+        )));
+    }
+
+    let mut changes = Changes::none();
+    for handover in &command.handovers {
+        drop(begin_handover(state, handover, &mut changes));
+    }
+    Ok((Reply::Done, changes))
+}
+
+impl State {
+    /// Checks that a handover can begin.
+    ///
+    /// # Errors
+    /// Those of UpdatePrimaryRegion.
+    pub fn check_handover(&self, command: &UpdatePrimaryRegion) -> Result<(), KmsError> {
+        let region = current_region(self)?;
+        let (held, ref arn) = self.existing_key(&command.key)?;
+        // A protected key moves only back to its owner, and does so in any state.
+        if held.owner() != Some(&command.target) {
+            UsableKey::check(self, &command.key, Operation::UpdatePrimaryRegion)?;
+        }
+
+        let multi_region = deciding_primary(self, region, held, arn)?;
+        check_target(self, held, arn, multi_region, command)?;
+        if held.rotation.pending.is_some() {
+            return Err(KmsError::InvalidState(arn.clone(), StateProblem::RotationPending));
+        }
+        check_proof(self, multi_region, command)
+    }
+}
 
 /// Puts the key into state Updating, and offers the next epoch to the target in its record.
-pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimaryRegion) -> Outcome {
-    let region = current_region(state)?;
-    let (held, ref arn) = state.existing_key(&command.key)?;
-    // A protected key moves only back to its owner, and does so in any state.
-    if held.owner() != Some(&command.target) {
-        UsableKey::check(state, &command.key, Operation::UpdatePrimaryRegion)?;
-    }
-
-    let multi_region = deciding_primary(state, region, held, arn)?;
-    check_target(state, held, arn, multi_region, command)?;
-    if held.rotation.pending.is_some() {
-        return Err(KmsError::InvalidState(arn.clone(), StateProblem::RotationPending));
-    }
-    check_proof(state, multi_region, command)?;
+fn begin_handover(
+    state: &State,
+    command: &UpdatePrimaryRegion,
+    changes: &mut Changes,
+) -> Result<Reply, KmsError> {
+    state.check_handover(command)?;
+    let (held, _) = state.existing_key(&command.key)?;
 
     let mut key = held.as_ref().clone();
     if let Some(multi_region) = &mut key.multi_region {
@@ -45,9 +82,7 @@ pub(crate) fn handle(state: &State, _proposal: &Proposal, command: &UpdatePrimar
     }
     count_authz_change(held, &mut key);
 
-    let mut changes = Changes::none();
-    let reply = shared_change(state, &mut changes, key);
-    Ok((reply, changes))
+    Ok(shared_change(state, changes, key))
 }
 
 /// Checks that the target has all of the key's materials, and that no replica is still being created. Only

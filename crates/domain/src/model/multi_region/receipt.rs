@@ -92,6 +92,8 @@ pub struct Receipt {
     pub returned: Option<Box<Version>>,
     /// The replica's cancellations, if they cover the deletion in the acknowledged record.
     pub cancelled: Vec<SharedDisable>,
+    /// The incarnation of the owner's copy, if the record named none and the copy follows the sender nonetheless.
+    pub rejoined: Option<Incarnation>,
 }
 
 /// What the receiver did with an identity's record.

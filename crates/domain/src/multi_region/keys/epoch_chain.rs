@@ -163,6 +163,13 @@ pub(crate) fn is_yield(proof: &HandoverProof) -> bool {
     proof.to.begins_generation() && proof.from.counter.checked_add(1) == Some(proof.to.counter)
 }
 
+/// Whether a proof is the yield of a witness, which needs no signature. A former member may have been one, and its yield
+/// is no longer needed in any case.
+pub(crate) fn is_implied_yield(state: &State, proof: &HandoverProof) -> bool {
+    let region = &proof.from.region;
+    is_yield(proof) && proof.signature.is_empty() && (state.is_witness(region) || !state.is_member(region))
+}
+
 /// The public key that must have signed `proof`. For a handover this is the paired region's key. For a yield
 /// it is the member's key in the resolution.
 pub(crate) fn signer_of<'a>(

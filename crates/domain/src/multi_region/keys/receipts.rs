@@ -150,7 +150,7 @@ fn take_back_handover(state: &State, region: &Region, receipt: &Receipt, held: &
 
 /// Records the materials that a replica holds, and whether it is now current. `adopted` is the stamp that it
 /// holds, if it adopted the record.
-fn record_holding(
+pub(crate) fn record_holding(
     state: &State,
     proposal: &Proposal,
     receipt: &Receipt,
@@ -207,7 +207,7 @@ fn record_acknowledgement(state: &State, key: &mut Key, peer: &RegionName, stamp
     let are_needed = !multi_region.abandoned.is_empty() || may_return;
     let are_kept = are_needed && multi_region.proofs.len() < HANDOVER_PROOFS_MAX / 2;
     if all_know_epoch && multi_region.handover.is_none() && !are_kept {
-        multi_region.proofs.clear();
+        multi_region.proofs = Vec::new();
     }
 }
 

@@ -222,14 +222,23 @@ fn classify_for_copy<'a>(state: &State, view: &'a RecordView<'_>, key: &'a Arc<K
     }
 }
 
-/// Whether a site that sends parcels has taken over the key from this copy's lost primary.
+/// Whether a site that sends parcels has taken over the key from this copy's lost primary, and does not know this copy
+/// yet. A copy that has rejoined without a claim follows that site already.
 pub(super) fn is_from_successor(state: &State, view: &RecordView<'_>, key: &Key) -> bool {
     let Some(copy) = key.multi_region.as_deref() else {
         return false;
     };
+    let is_returning = match state.copy_status(copy) {
+        CopyStatus::PrimaryLost => true,
+        CopyStatus::Replica => {
+            view.replica_incarnation == Incarnation::UNKNOWN && copy.epoch.region == *view.from
+        }
+        _ => false,
+    };
+
     state.exchanges_parcels()
         && state.exchange(view.from).is_some()
-        && state.copy_status(copy) == CopyStatus::PrimaryLost
+        && is_returning
         && view.record.owner() == key.owner()
         && classify_generation(state, view, None).is_none()
         && classify_owner(state, view, copy).is_none()

@@ -3,14 +3,14 @@
 use super::eligibility::{
     is_eligible, is_last_candidate, may_withdraw_yield, regions_to_query, remaining_copies,
 };
-use crate::council::electors::{electors, electors_of, taken_epoch, yielded_epoch};
+use crate::council::electors::{electors, electors_of, implied_electors, taken_epoch, yielded_epoch};
 use crate::fault_injection::{Fault, is_injected};
 use crate::feature_level::{READMISSION_LEVEL, REVOKED_TAKEOVER_LEVEL, SHARED_REVOCATIONS_LEVEL};
 use crate::limits::{HANDOVER_PROOFS_MAX, PENDING_WINDOW_DAYS_DEFAULT};
 use crate::model::council::Resolution;
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::multi_region::{HandoverProof, MultiRegion, Role};
-use crate::model::recovery::FailoverProgress;
+use crate::model::recovery::{FailoverProgress, Yield};
 use crate::model::rows::{Region, Row, RowKey};
 use crate::multi_region::keys::materials::reset_holders;
 use crate::multi_region::keys::replica_set::unacknowledged_replicas;
@@ -28,7 +28,7 @@ use crate::{Changes, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Queues an orphan's claim for every elector, and takes the primary role at once if there are none. The
+/// Queues an orphan's claim for every elector that it must ask, and takes the primary role at once if there are none. The
 /// caller must have checked [`may_claim`](super::eligibility::may_claim).
 pub(crate) fn start_claim(
     state: &State,
@@ -44,8 +44,23 @@ pub(crate) fn start_claim(
     failover
         .yielded_to
         .retain(|other| !may_withdraw_yield(state, held, other));
+
+    let implied = implied_electors(state);
+    for &witness in &implied {
+        failover
+            .yielded_by
+            .entry(witness.clone())
+            .or_insert_with(|| Yield {
+                incarnation: Incarnation::UNKNOWN,
+                signature: Arc::from([]),
+            });
+    }
+
     let others = regions_to_query(state, held, &failover);
-    for peer in electors(state).into_iter().chain(&others) {
+    let asked = electors(state)
+        .into_iter()
+        .filter(|elector| !implied.contains(elector));
+    for peer in asked.chain(&others) {
         mark_dirty(state, changes, peer, held.name.into());
     }
     advance_claim(state, region, held, failover, time, changes);
@@ -291,4 +306,5 @@ fn append_yield_proofs(
 
     let surplus = copy.proofs.len().saturating_sub(HANDOVER_PROOFS_MAX);
     copy.proofs.drain(..surplus);
+    copy.proofs.shrink_to_fit();
 }

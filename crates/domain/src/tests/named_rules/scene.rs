@@ -468,6 +468,7 @@ impl Scene {
             incarnation,
             returned: None,
             cancelled: Vec::new(),
+            rejoined: None,
             materials_held: vec![MATERIAL],
             complete: true,
             outcome,

@@ -80,6 +80,7 @@ impl History {
         let witness = (layout != Layout::ThreeSites).then_some(2);
         let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, Levels::fixed(level), witness);
         world.invariants = Invariants::none();
+        world.records_levels = true;
         world.form_council();
 
         let are_partners = layout == Layout::PartnersAndWitness;

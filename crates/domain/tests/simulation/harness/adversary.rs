@@ -319,6 +319,7 @@ impl World {
             incarnation,
             returned: None,
             cancelled: Vec::new(),
+            rejoined: None,
             materials_held,
             complete: true,
             outcome,

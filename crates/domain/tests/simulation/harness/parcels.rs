@@ -27,7 +27,7 @@ impl World {
     /// Does one turn of the leader's work in `here`, if the sites are partners.
     pub(crate) fn exchange_parcels(&mut self, here: usize) {
         if !self.exchanges_parcels(here) {
-            return;
+            return self.record_levels(here);
         }
 
         let state = self.regions[here].state.clone();
@@ -42,6 +42,22 @@ impl World {
         self.collect_parcels(here);
         for peer in &peers {
             self.send_parcel(here, self.index_of(peer));
+        }
+    }
+
+    /// Starts the exchanges with the other sites at the newest level, from which `here` knows that they have it.
+    fn record_levels(&mut self, here: usize) {
+        let state = self.regions[here].state.clone();
+        if !self.records_levels || !state.exchanges_parcels() {
+            return;
+        }
+
+        let names = state.sites().map(|site| site.name.clone());
+        let sites =
+            Vec::from_iter(names.filter(|name| self.regions[self.index_of(name)].state.has_parcels()));
+        if sites.iter().any(|name| state.exchange(name).is_none()) {
+            let partners = Vec::new();
+            self.propose_internally(here, Command::SetRecipients(SetRecipients { sites, partners }));
         }
     }
 

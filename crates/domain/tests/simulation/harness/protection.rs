@@ -1,6 +1,8 @@
 //! The work of callers, operators and leaders on protected accounts.
 
 use super::world::World;
+use kms_domain::feature_level::HANDOVER_BATCHES_LEVEL;
+use kms_domain::model::command::BeginHandovers;
 use kms_domain::model::command::{
     CreateKey, CreateKeyFor, DeleteAlias, DisableLinkedKey, ProtectKeys, ProtectedAccount, SetAlias,
 };
@@ -127,6 +129,14 @@ impl World {
             .filter(|key| state.is_partner_copy(key) && state.is_active_primary(key))
         {
             let command = self.update_primary(here, key, key.owner().unwrap()).unwrap();
+            let command = match command {
+                Command::UpdatePrimaryRegion(handover) if self.level(here) >= HANDOVER_BATCHES_LEVEL => {
+                    Command::BeginHandovers(BeginHandovers {
+                        handovers: vec![handover],
+                    })
+                }
+                command => command,
+            };
             drop(self.propose_now(here, command));
         }
         self.give_back_accounts(here);

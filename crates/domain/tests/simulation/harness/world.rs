@@ -51,6 +51,8 @@ pub(crate) struct World {
     pub(crate) levels: Levels,
     /// The content of every parcel so far. `None` unless the sites are stand-in partners.
     pub(super) parcels: Option<Vec<Rc<Content>>>,
+    /// Whether sites that are not partners record each other's feature level, as real ones do.
+    pub(crate) records_levels: bool,
     /// The number of log entries that have done more than advance a clock or postpone a shipment.
     pub(crate) changes: u64,
     /// A fork reports nothing when it fails: a search holds thousands of them, and reports the path itself.
@@ -133,6 +135,7 @@ impl World {
             allows_split_brain: false,
             levels: Levels::newest(),
             parcels: None,
+            records_levels: false,
             changes: 0,
             is_fork: false,
             trace: VecDeque::new(),
@@ -202,6 +205,7 @@ impl World {
             allows_split_brain: self.allows_split_brain,
             levels: self.levels,
             parcels: self.parcels.clone(),
+            records_levels: self.records_levels,
             changes: self.changes,
             is_fork: true,
             trace: VecDeque::new(),

@@ -26,6 +26,7 @@ pub(super) fn installation(seed: u64, regions: usize, witness: Option<usize>) ->
 
 pub(super) fn installation_at(levels: Levels, seed: u64, regions: usize, witness: Option<usize>) -> World {
     let mut world = World::with_witness(seed, regions, NetworkQuality::RELIABLE, levels, witness);
+    world.records_levels = true;
     world.form_council();
     world
 }

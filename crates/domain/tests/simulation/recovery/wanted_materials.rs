@@ -26,6 +26,7 @@ fn request(world: &World, from: usize, key: KeyName) -> AnyReceipt {
         outcome: AcceptOutcome::MaterialsWanted { incarnation },
         returned: None,
         cancelled: Vec::new(),
+        rejoined: None,
     })
 }
 

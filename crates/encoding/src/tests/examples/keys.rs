@@ -1,7 +1,7 @@
 //! Examples of the commands and rows of keys.
 
 use super::*;
-use kms_domain::model::command::{AdoptKey, CreateKeyFor, RecoverKey};
+use kms_domain::model::command::{AdoptKey, BeginHandovers, CreateKeyFor, RecoverKey};
 
 pub(super) fn key_commands() -> Vec<(&'static str, Command)> {
     let key = key();
@@ -126,7 +126,13 @@ pub(super) fn multi_region_commands() -> Vec<(&'static str, Command)> {
         ("replicate-key", Command::ReplicateKey(Box::new(replicate))),
         (
             "update-primary-region",
-            Command::UpdatePrimaryRegion(update_primary),
+            Command::UpdatePrimaryRegion(update_primary.clone()),
+        ),
+        (
+            "begin-handovers",
+            Command::BeginHandovers(BeginHandovers {
+                handovers: vec![update_primary],
+            }),
         ),
         ("accept-shipment", Command::AcceptShipment(Box::new(shipment()))),
         ("note-receipt", Command::NoteReceipt(Box::new(receipt()))),

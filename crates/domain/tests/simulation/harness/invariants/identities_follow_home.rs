@@ -41,18 +41,21 @@ impl Invariant for IdentitiesFollowHome {
                 (Some(before), Some(after)) if is_rewrap && before.text == after.text => {}
                 (Some(before), None) => return Err(format!("{} lost its row", before.id)),
                 (before, Some(after)) => {
+                    // A row that awaits its new home takes that home's changes meanwhile, and keeps its revision.
+                    let id = IdentityId::from_bare_id(&after.id).unwrap();
+                    let is_changing_home = entry.here.state.is_changing_home(id);
                     if let Some(before) = before {
-                        check_order(&before, &after)?;
+                        check_order(&before, &after, is_changing_home)?;
                     }
+
                     // Skip rows of a lost home region. Its successor holds what peers report, and deactivates
                     // rows that no peer vouches for.
                     // A fenced region's revocations repeat revisions of its earlier incarnation, but are only
                     // reported.
-                    let id = IdentityId::from_bare_id(&after.id).unwrap();
                     let is_fenced_edit = entry.here.state.region_status()
                         == Some(RegionStatus::AwaitingReadmission)
                         && after.home == entry.here.name;
-                    if !is_fenced_edit && !entry.here.state.is_changing_home(id) {
+                    if !is_fenced_edit && !is_changing_home {
                         self.check_home(&entry.here.name, after)?;
                     }
                 }
@@ -83,8 +86,8 @@ impl IdentitiesFollowHome {
     }
 }
 
-fn check_order(before: &Record, after: &Record) -> Result<(), String> {
-    if after.revision <= before.revision {
+fn check_order(before: &Record, after: &Record, may_keep_revision: bool) -> Result<(), String> {
+    if after.revision < before.revision || (after.revision == before.revision && !may_keep_revision) {
         return Err(format!("the revision of {} did not increase", after.id));
     }
     // A restored home region may have forgotten an account, and created another with the same id.
