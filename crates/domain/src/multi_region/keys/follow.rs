@@ -9,18 +9,18 @@ use super::protection::new_link;
 use super::replica_set::{leave_primary_role, unacknowledged_replicas};
 use super::reports::report_imports;
 use super::tombstones::put_tombstone;
-use crate::feature_level::{FAILOVER_RECORDS_LEVEL, TOMBSTONE_HISTORY_LEVEL};
-use crate::model::key::{Key, Revisions, Rotation};
+use crate::feature_level::{FAILOVER_RECORDS_LEVEL, PARCELS_LEVEL, TOMBSTONE_HISTORY_LEVEL};
+use crate::model::key::{DeletionDeadline, Key, Revisions, Rotation};
 use crate::model::multi_region::{
     AcceptOutcome, MultiRegion, ReplicaCreation, Role, SharedRecord, Tombstone,
 };
 use crate::model::rows::{Row, RowKey};
 use crate::multi_region::merging::keys::with_own_edits;
 use crate::recovery::entry::on_record_followed;
-use crate::rules::keys::count_authz_change;
+use crate::rules::keys::{count_authz_change, start_waiting_period};
 use crate::rules::kmip::set_object;
 use crate::rules::validation::check_text_bytes;
-use crate::vocabulary::{Incarnation, KeyOrigin};
+use crate::vocabulary::{Incarnation, KeyOrigin, Timestamp};
 use crate::{Changes, State};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -117,12 +117,32 @@ pub(crate) fn follow_record(
     add_materials(state, changes, &mut key, shipped, view);
     leave_primary_role(changes, &mut key, shipped.time);
     follow(state, changes, &mut key, view, shipped.complete);
+    await_merged_destroy(state, &mut key, view.record, shipped.time);
     count_authz_change(held, &mut key);
     if key != *held {
         changes.put(Row::Key(Arc::new(key)));
     }
     AcceptOutcome::Adopted {
         stamp: view.record.stamp.clone(),
+    }
+}
+
+/// Suspends the waiting period of a KMIP object that only this copy has destroyed, until its primary has merged that.
+/// If the primary stayed unreachable, this copy would otherwise be erased with the only record of the Destroy.
+fn await_merged_destroy(state: &State, key: &mut Key, record: &SharedRecord, time: Timestamp) {
+    let Some(shipped) = record.kmip.as_deref().filter(|_| state.has_level(PARCELS_LEVEL)) else {
+        return;
+    };
+    if shipped.is_destroyed() {
+        return start_waiting_period(key, time);
+    }
+
+    let is_destroyed = key
+        .recorded_kmip_object()
+        .is_some_and(|object| object.is_destroyed());
+    if is_destroyed && let Some(deletion) = &mut key.deletion {
+        deletion.deadline = DeletionDeadline::AwaitingReplicas;
+        deletion.shown_date = None;
     }
 }
 

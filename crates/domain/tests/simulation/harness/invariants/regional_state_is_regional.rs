@@ -7,6 +7,7 @@
 //! - A copy pending deletion that becomes primary waits for its replicas.
 //! - A restored copy that is no longer wanted, or an abandoned copy, is scheduled for deletion.
 //! - A KMIP object was destroyed or recovered.
+//! - A replica of a KMIP object waits until its primary has merged its Destroy.
 
 use super::{AppliedEntry, Invariant, key_changes};
 use kms_domain::Command;
@@ -40,6 +41,7 @@ impl Invariant for RegionalStateIsRegional {
                     || waits_as_successor(before, after)
                     || is_discarded(before, after)
                     || follows_kmip_object(before, after)
+                    || awaits_merged_destroy(entry, before, after)
                     || (is_abandonment_notice(entry) && schedules_deletion(before, after)))
             {
                 return Err(format!(
@@ -104,6 +106,22 @@ fn waits_as_successor(before: &Key, after: &Key) -> bool {
         && !after.is_replica()
         && before.deletion.is_some()
         && after.deletion.is_some_and(waits)
+}
+
+fn awaits_merged_destroy(entry: &AppliedEntry<'_>, before: &Key, after: &Key) -> bool {
+    let Command::AcceptShipment(shipment) = &entry.proposal.command else {
+        return false;
+    };
+    let ShipmentBody::Record { record, .. } = &shipment.body else {
+        return false;
+    };
+
+    let suspended = before.deletion.map(|deletion| Deletion {
+        deadline: DeletionDeadline::AwaitingReplicas,
+        shown_date: None,
+        ..deletion
+    });
+    record.kmip.as_ref().is_some_and(|object| !object.is_destroyed()) && after.deletion == suspended
 }
 
 fn follows_kmip_object(before: &Key, after: &Key) -> bool {
