@@ -122,6 +122,7 @@ fn request(shipments: Vec<u8>) -> pb::ShipRequest {
         from: Some(to_message(&PEER_KEYS.owner)),
         to: Some(to_message(&LOCAL_KEYS.owner)),
         shipments,
+        signature: Vec::new(),
     }
 }
 

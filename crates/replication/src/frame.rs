@@ -10,9 +10,15 @@ use kms_domain::model::rows::{PeerRegion, Region};
 use kms_proto::internal::replication::v1 as pb;
 
 use crate::ReplicationError;
+use crate::limits::REQUEST_SHIPMENTS_MAX;
 use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 
 const LABEL: &str = "concord.kms/shipment/v1";
+const BATCH_LABEL: &str = "concord.kms/shipments/v1";
+
+/// The feature level from which a region accepts one signature for all shipments of a request.
+pub(crate) const SIGNED_BATCHES_LEVEL: u32 = 15;
+
 const LENGTH_BYTES: usize = 4;
 const SIGNATURE_BYTES: usize = 64;
 
@@ -95,14 +101,14 @@ impl Route {
         }
     }
 
-    fn signed_fields(&self, shipment: &[u8]) -> Fields {
-        Fields::new(LABEL)
+    fn signed_fields(&self, label: &'static str, content: &[u8]) -> Fields {
+        Fields::new(label)
             .text(&self.cluster)
             .region(&self.from.region)
             .incarnation(&self.from.incarnation)
             .region(&self.to.region)
             .incarnation(&self.to.incarnation)
-            .bytes(shipment)
+            .bytes(content)
     }
 
     /// Appends a shipment and its signature to a batch.
@@ -112,13 +118,45 @@ impl Route {
         shipment: &[u8],
         key: &RegionSigningKey,
     ) -> Result<(), CryptoError> {
-        let length = u32::try_from(shipment.len())
-            .map_err(|_| CryptoError::Library("a shipment must be shorter than 4 GiB"))?;
-        let signature = key.sign(&self.signed_fields(shipment))?;
-        batch.extend_from_slice(&length.to_be_bytes());
-        batch.extend_from_slice(shipment);
+        let signature = key.sign(&self.signed_fields(LABEL, shipment))?;
+        append_unsigned(batch, shipment)?;
         batch.extend_from_slice(&signature.0);
         Ok(())
+    }
+
+    /// Builds the request for a batch of unsigned shipments, and signs them together.
+    pub(crate) fn signed_request(
+        &self,
+        shipments: Vec<u8>,
+        key: &RegionSigningKey,
+    ) -> Result<pb::ShipRequest, CryptoError> {
+        let signature = key.sign(&self.signed_fields(BATCH_LABEL, &shipments))?;
+        Ok(pb::ShipRequest {
+            signature: signature.0.to_vec(),
+            ..self.request(shipments)
+        })
+    }
+
+    /// Splits a request into its shipments, and verifies that the source region signed each for this route.
+    pub(crate) fn verified_shipments<'a>(
+        &self,
+        request: &'a pb::ShipRequest,
+        key: &RegionVerifyingKey,
+    ) -> Result<Vec<Result<&'a [u8], ReplicationError>>, ReplicationError> {
+        if request.signature.is_empty() {
+            let signed = split_batch(&request.shipments, REQUEST_SHIPMENTS_MAX)?.into_iter();
+            return Ok(signed
+                .map(|signed| self.verify(&signed, key).map(|()| signed.shipment))
+                .collect());
+        }
+
+        let signature = request.signature.as_slice().try_into();
+        let signature = Signature(signature.map_err(|_| ReplicationError::Signature)?);
+        key.verify(&self.signed_fields(BATCH_LABEL, &request.shipments), &signature)
+            .map_err(|_| ReplicationError::Signature)?;
+
+        let frames = split_frames::<0>(&request.shipments, REQUEST_SHIPMENTS_MAX)?;
+        Ok(frames.into_iter().map(|(shipment, _)| Ok(shipment)).collect())
     }
 
     /// Builds the request that carries a batch.
@@ -149,8 +187,11 @@ impl Route {
         signed: &SignedShipment<'_>,
         key: &RegionVerifyingKey,
     ) -> Result<(), ReplicationError> {
-        key.verify(&self.signed_fields(signed.shipment), &Signature(signed.signature))
-            .map_err(|_| ReplicationError::Signature)
+        key.verify(
+            &self.signed_fields(LABEL, signed.shipment),
+            &Signature(signed.signature),
+        )
+        .map_err(|_| ReplicationError::Signature)
     }
 }
 
@@ -167,26 +208,46 @@ pub(crate) struct SignedShipment<'a> {
     signature: [u8; SIGNATURE_BYTES],
 }
 
-/// Splits a batch into shipments. Fails if it is truncated or has more than `shipments_max`.
+/// Appends a shipment to a batch that is signed as a whole.
+pub(crate) fn append_unsigned(batch: &mut Vec<u8>, shipment: &[u8]) -> Result<(), CryptoError> {
+    let length = u32::try_from(shipment.len())
+        .map_err(|_| CryptoError::Library("a shipment must be shorter than 4 GiB"))?;
+    batch.extend_from_slice(&length.to_be_bytes());
+    batch.extend_from_slice(shipment);
+    Ok(())
+}
+
+/// Splits a batch into signed shipments. Fails if it is truncated or has more than `shipments_max`.
 pub(crate) fn split_batch(
-    mut batch: &[u8],
+    batch: &[u8],
     shipments_max: usize,
 ) -> Result<Vec<SignedShipment<'_>>, ReplicationError> {
+    let frames = split_frames(batch, shipments_max)?.into_iter();
+    Ok(frames
+        .map(|(shipment, signature)| SignedShipment { shipment, signature })
+        .collect())
+}
+
+/// A shipment, and the `N` bytes that follow it.
+type Frame<'a, const N: usize> = (&'a [u8], [u8; N]);
+
+fn split_frames<const N: usize>(
+    mut batch: &[u8],
+    shipments_max: usize,
+) -> Result<Vec<Frame<'_, N>>, ReplicationError> {
     const CUT: ReplicationError = ReplicationError::Batch("a shipment is truncated");
-    let mut shipments = Vec::new();
+    let mut frames = Vec::new();
     while !batch.is_empty() {
-        if shipments.len() == shipments_max {
+        if frames.len() == shipments_max {
             return Err(ReplicationError::Batch("too many shipments"));
         }
+
         let (length, rest) = batch.split_first_chunk::<LENGTH_BYTES>().ok_or(CUT)?;
         let length = usize::try_from(u32::from_be_bytes(*length)).map_err(|_| CUT)?;
         let (shipment, rest) = rest.split_at_checked(length).ok_or(CUT)?;
-        let (signature, rest) = rest.split_first_chunk::<SIGNATURE_BYTES>().ok_or(CUT)?;
-        shipments.push(SignedShipment {
-            shipment,
-            signature: *signature,
-        });
+        let (trailer, rest) = rest.split_first_chunk::<N>().ok_or(CUT)?;
+        frames.push((shipment, *trailer));
         batch = rest;
     }
-    Ok(shipments)
+    Ok(frames)
 }

@@ -176,7 +176,7 @@ impl ReplicationInternal for Receiver {
             deadline: admitted.deadline,
         };
         let responses = call
-            .respond(Arc::clone(&caller.state), request.into_inner().shipments)
+            .respond(Arc::clone(&caller.state), request.into_inner())
             .await?;
         Ok(Response::new(pb::ShipResponse { responses }))
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kms_crypto::CryptoError;
 use kms_domain::State;
 use kms_domain::messages::{AnyReceipt, AnyShipment, ship_record};
 use kms_domain::model::identity::{AccessKeyStatus, IdentityId};
@@ -13,7 +14,7 @@ use kms_raft::encode_sealed_shipment;
 
 use super::schedule::{RecordResult, Version};
 use crate::ReplicationError;
-use crate::frame::Route;
+use crate::frame::{Route, SIGNED_BATCHES_LEVEL, append_unsigned};
 use crate::key_ring::KeyRing;
 use crate::reseal::HpkeReseal;
 
@@ -72,12 +73,21 @@ impl Shipped {
                     record,
                     replica_incarnation,
                     materials,
+                    known_materials,
                     ..
-                } => (
-                    Some(Version::Stamp(record.stamp.clone())),
-                    *replica_incarnation,
-                    materials.iter().map(|material| material.material_id).collect(),
-                ),
+                } => {
+                    // A copy that rejoins was sent no material, and reports which of the listed ones it has.
+                    let ids = if *replica_incarnation == Incarnation::UNKNOWN {
+                        known_materials.iter().map(|known| known.material_id).collect()
+                    } else {
+                        materials.iter().map(|material| material.material_id).collect()
+                    };
+                    (
+                        Some(Version::Stamp(record.stamp.clone())),
+                        *replica_incarnation,
+                        ids,
+                    )
+                }
             },
         };
         Self {
@@ -140,6 +150,8 @@ pub(crate) fn build_batch(
         .map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
     let route = Route::between(region, peer);
     let reseal = HpkeReseal::new(state, key_ring).at(now);
+    let signs_once = level >= SIGNED_BATCHES_LEVEL;
+    let unsigned = |error: CryptoError| ReplicationError::KeyRing(error.to_string());
 
     let mut shipments = Vec::new();
     let mut shipped = Vec::new();
@@ -157,9 +169,12 @@ pub(crate) fn build_batch(
             Ok(Some(mut shipment)) => {
                 shipment.fit_level(level);
                 let encoded = encode_sealed_shipment(&shipment);
-                route
-                    .append_signed(&mut shipments, &encoded, &signing_key)
-                    .map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
+                let appended = if signs_once {
+                    append_unsigned(&mut shipments, &encoded)
+                } else {
+                    route.append_signed(&mut shipments, &encoded, &signing_key)
+                };
+                appended.map_err(unsigned)?;
                 shipped.push(Shipped::of(&shipment, peer));
             }
             Ok(None) => results.push((record, RecordResult::Stuck(None))),
@@ -167,8 +182,13 @@ pub(crate) fn build_batch(
         }
     }
 
+    let request = if signs_once {
+        route.signed_request(shipments, &signing_key).map_err(unsigned)?
+    } else {
+        route.request(shipments)
+    };
     Ok(Batch {
-        request: route.request(shipments),
+        request,
         shipped,
         results,
         left_over: records.collect(),

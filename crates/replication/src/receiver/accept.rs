@@ -53,18 +53,18 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Returns one response per shipment, in order. Fails as a whole only if the batch's framing is
-    /// malformed.
+    /// Returns one response per shipment, in order. Fails as a whole only if the batch's framing or
+    /// signature is invalid.
     pub(super) async fn respond(
         self,
         state: Arc<State>,
-        batch: Vec<u8>,
+        request: pb::ShipRequest,
     ) -> Result<Vec<pb::ShipmentResponse>, Status> {
         let call = Arc::new(self);
         let opening = {
             let call = Arc::clone(&call);
             let state = state.clone();
-            move || call.open_batch(&state, &batch)
+            move || call.open_batch(&state, &request)
         };
         let opened = tokio::task::spawn_blocking(opening)
             .await
@@ -94,11 +94,12 @@ impl Call {
     fn open_batch(
         &self,
         state: &State,
-        batch: &[u8],
+        request: &pb::ShipRequest,
     ) -> Result<Vec<Result<(SealedShipment, Evaluation), ReplicationError>>, ReplicationError> {
-        let signed = split_batch(batch, REQUEST_SHIPMENTS_MAX)?;
-        let open = |signed| {
-            let shipment = open_shipment(&self.route, &self.peer, &signed)?;
+        let key = RegionVerifyingKey::from_bytes(self.peer.signing_public);
+        let signed = self.route.verified_shipments(request, &key)?;
+        let open = |verified: Result<&[u8], ReplicationError>| {
+            let shipment = decode(verified?)?;
             let evaluation = self.evaluate(state, &shipment);
             Ok((shipment, evaluation))
         };
@@ -226,7 +227,11 @@ fn open_shipment(
     signed: &SignedShipment<'_>,
 ) -> Result<SealedShipment, ReplicationError> {
     route.verify(signed, &RegionVerifyingKey::from_bytes(sender.signing_public))?;
-    decode_sealed_shipment(signed.shipment).map_err(|error| ReplicationError::Shipment(error.to_string()))
+    decode(signed.shipment)
+}
+
+fn decode(shipment: &[u8]) -> Result<SealedShipment, ReplicationError> {
+    decode_sealed_shipment(shipment).map_err(|error| ReplicationError::Shipment(error.to_string()))
 }
 
 /// Applies the shipments from a partner's parcels. They get no receipts: the partner ships the records again later.

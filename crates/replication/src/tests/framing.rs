@@ -5,7 +5,7 @@ use kms_domain::vocabulary::Incarnation;
 
 use super::fixture::{TestRegion, region_name};
 use crate::ReplicationError;
-use crate::frame::{Route, SignedShipment, split_batch};
+use crate::frame::{Route, SignedShipment, append_unsigned, split_batch};
 
 fn signed(route: &Route, shipments: &[&[u8]], key: &RegionSigningKey) -> Vec<u8> {
     let mut batch = Vec::new();
@@ -74,4 +74,34 @@ fn signature_is_bound_to_the_bytes_and_the_route() {
         changed[byte] ^= 1;
         assert!(route.verify(&only(&changed), &signer).is_err(), "{byte}");
     }
+}
+
+#[test]
+fn one_signature_covers_a_whole_request_and_its_route() {
+    let (source, destination) = (TestRegion::new("us-east-1"), TestRegion::new("eu-west-1"));
+    let (route, signer) = (source.route_to(&destination), source.keys.signing.verifying_key());
+    let mut batch = Vec::new();
+    for shipment in [b"one", b"two"] {
+        append_unsigned(&mut batch, shipment).unwrap();
+    }
+    let request = route.signed_request(batch, &source.keys.signing).unwrap();
+    assert_eq!(
+        route.verified_shipments(&request, &signer),
+        Ok(vec![Ok(b"one".as_slice()), Ok(b"two")])
+    );
+
+    let refused = Err(ReplicationError::Signature);
+    assert_eq!(
+        route.clone().reversed().verified_shipments(&request, &signer),
+        refused
+    );
+    for byte in 0..request.shipments.len() {
+        let mut changed = request.clone();
+        changed.shipments[byte] ^= 1;
+        assert_eq!(route.verified_shipments(&changed, &signer), refused, "{byte}");
+    }
+
+    let mut unsigned = request.clone();
+    unsigned.signature.clear();
+    assert!(route.verified_shipments(&unsigned, &signer).is_err());
 }
