@@ -24,6 +24,7 @@ use crate::multi_region::grants::senders::record_former_primaries;
 use crate::multi_region::keys::deletions::restart_waiting_periods;
 use crate::multi_region::keys::kmip::release_confirmed_objects;
 use crate::multi_region::keys::linking::keep_linked;
+use crate::multi_region::outbox::ship_awaited_first;
 use crate::multi_region::parcel_queue::queue_for_recipients;
 use crate::rules::backup::track_waiting_materials;
 use crate::vocabulary::Principal;
@@ -168,6 +169,7 @@ impl State {
         track_waiting_materials(self, log_index, &mut changes);
         record_merged_changes(self, proposal, &mut changes);
         queue_for_recipients(self, log_index, proposal, &mut changes);
+        ship_awaited_first(self, proposal, &mut changes);
 
         if let Some((principal, request)) = caller {
             self.remember(&mut changes, log_index, principal, request, &reply);

@@ -19,7 +19,7 @@ use kms_domain::model::rows::RowChange;
 use kms_domain::rules::events::key_events;
 use kms_domain::state::hierarchy_events;
 use kms_domain::vocabulary::Timestamp;
-use kms_domain::{KmsError, Reply, State};
+use kms_domain::{Effect, KmsError, Reply, State};
 use kms_storage::{ImageChanges, SnapshotStore, StateHash, StorageError};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -55,10 +55,11 @@ pub(crate) struct Recovered {
     pub(crate) membership: StoredMembership,
 }
 
-/// The results of a batch of entries that must still be written to disk.
+/// The results of a batch of entries that must still be written to disk, or passed on.
 #[derive(Default)]
 struct Unwritten {
     changes: ImageChanges,
+    effects: Vec<(u64, Vec<Effect>)>,
     events: Vec<(u64, KeyEvent)>,
     milestones: Vec<(u64, Timestamp, HierarchyEvent)>,
 }
@@ -192,7 +193,7 @@ impl StateMachine {
                 unwritten
                     .milestones
                     .extend(milestones.map(|event| (index, proposal.time, event)));
-                self.effects.emit(index, applied.effects);
+                unwritten.effects.push((index, applied.effects));
                 Some(applied.result)
             }
         };
@@ -270,8 +271,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// Applies each batch and publishes the view before sending the replies, so that a caller with a reply
-    /// always finds its write in the local view.
+    /// Applies each batch and publishes the view before sending the effects and the replies, so that whoever receives
+    /// one finds its cause in the local view.
     async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
@@ -286,6 +287,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 replies.extend(responder.map(|responder| (responder, reply)));
             }
             self.publish();
+            for (index, effects) in unwritten.effects.drain(..) {
+                self.effects.emit(index, effects);
+            }
             for (responder, reply) in replies {
                 responder.send(EntryReply(reply));
             }

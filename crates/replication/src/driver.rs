@@ -46,7 +46,7 @@ use kms_domain::model::multi_region::RecordId;
 use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_proto::floor::is_below_floor;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -76,7 +76,7 @@ use board::StatusBoard;
 use heartbeat::Heartbeats;
 use partners::Partners;
 use peer_levels::PeerLevels;
-use peer_task::PeerTask;
+use peer_task::{Inbox, PeerTask};
 
 /// How often the driver checks for changes of leadership and of the paired regions.
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(50);
@@ -119,7 +119,7 @@ pub(crate) struct Shared {
     inquiries: Semaphore,
     kmip_searches: Semaphore,
     /// Wakes a peer's task when its outbox changes. Contains only peers with a running task.
-    wakes: Mutex<BTreeMap<RegionName, Arc<Notify>>>,
+    wakes: Mutex<BTreeMap<RegionName, Arc<Inbox>>>,
     /// Counts the shipments in parcels that have changed the state. One large parcel can take a long time to apply.
     pub(crate) applied_shipments: AtomicU64,
     /// A latch, which [`Handle::catch_up`] sets by cancelling it.
@@ -151,7 +151,7 @@ impl Shared {
     fn wake(&self, peer: &RegionName) {
         let wakes = self.wakes.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(wake) = wakes.get(peer) {
-            wake.notify_one();
+            wake.wake();
         }
     }
 }
@@ -251,6 +251,14 @@ impl Handle {
     /// the driver also polls the outbox.
     pub fn wake(&self, peer: &RegionName) {
         self.shared.wake(peer);
+    }
+
+    /// Has a record overtake the others in `peer`'s outbox ([`kms_domain::Effect::ShipFirst`]).
+    pub fn ship_first(&self, peer: &RegionName, record: RecordId) {
+        let wakes = self.shared.wakes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(inbox) = wakes.get(peer) {
+            inbox.ship_first(record);
+        }
     }
 
     /// Whether a Pulse is needed to retry a record that a peer refused: the retry is due by this node's
@@ -357,7 +365,7 @@ fn start_missing(
             continue;
         }
 
-        let wake = Arc::new(Notify::new());
+        let wake = Arc::new(Inbox::default());
         shared
             .wakes
             .lock()

@@ -2,6 +2,7 @@
 //! state, so the leader finds it again if an effect is lost.
 
 use crate::model::key::KeyName;
+use crate::model::multi_region::RecordId;
 use crate::vocabulary::{MaterialId, RegionName};
 
 /// A task for the leader, unless the variant says that every node runs it.
@@ -11,6 +12,13 @@ pub enum Effect {
     Ship {
         /// The region to send the entries to.
         peer: RegionName,
+    },
+    /// Send this record before the others in a long outbox, because a caller may be waiting for it.
+    ShipFirst {
+        /// The region to send it to.
+        peer: RegionName,
+        /// The record.
+        record: RecordId,
     },
     /// Generate key material and propose `RotateKeyAutomatically`, because a rotation is due.
     GenerateRotationMaterial {

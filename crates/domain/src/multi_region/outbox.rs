@@ -6,7 +6,7 @@ use crate::model::multi_region::{RecordId, Tombstone};
 use crate::model::protocol_text::StoredReason;
 use crate::model::rows::{OutboxRow, Refusal, Row, RowKey};
 use crate::vocabulary::{RegionName, Timestamp};
-use crate::{Changes, Effect, State};
+use crate::{Changes, Command, Effect, Proposal, State};
 use std::sync::Arc;
 
 /// The back-off after the first refusal, in milliseconds of log time. It doubles with each further refusal.
@@ -14,6 +14,9 @@ const BACK_OFF_FIRST_MS: u64 = 1_000;
 
 /// The longest back-off, in milliseconds of log time.
 const BACK_OFF_MAX_MS: u64 = 300_000;
+
+/// The length from which an outbox would keep a caller waiting noticeably.
+const LONG_OUTBOX_RECORDS: u64 = 1_000;
 
 /// Queues `record` for `peer`, and wakes the leader's shipping task.
 ///
@@ -35,6 +38,30 @@ pub(crate) fn mark_dirty(state: &State, changes: &mut Changes, peer: &RegionName
         refusal: None,
     })));
     changes.effect(Effect::Ship { peer: peer.clone() });
+}
+
+/// Runs after every command. Lets the records for which a caller may be waiting overtake those of a failover.
+pub(crate) fn ship_awaited_first(state: &State, proposal: &Proposal, changes: &mut Changes) {
+    let named_key = match &proposal.command {
+        // The leader takes over keys in batches, and a single one is what a caller has named.
+        Command::SettleLoss(settle) if let [key] = settle.keys[..] => Some(RecordId::Key(key)),
+        Command::BeginHandovers(_) => return,
+        _ if proposal.principal.is_some() => None,
+        _ => return,
+    };
+
+    for peer in state.sites() {
+        if state.backlog(&peer.name).records < LONG_OUTBOX_RECORDS {
+            continue;
+        }
+
+        let written = changes.outbox_records(&peer.name).into_iter();
+        let queued = written.filter_map(|(record, is_due)| is_due.then_some(record));
+        for record in queued.chain(named_key) {
+            let peer = peer.name.clone();
+            changes.effect(Effect::ShipFirst { peer, record });
+        }
+    }
 }
 
 /// Stores a refusal and its back-off in the outbox row. The record stays queued, and is shipped again after

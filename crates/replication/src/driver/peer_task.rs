@@ -1,8 +1,7 @@
 //! The task that ships records to one peer region while this node leads and the region is paired.
 
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use kms_domain::State;
 use kms_domain::model::multi_region::RecordId;
@@ -24,17 +23,42 @@ use super::window::Window;
 use crate::ReplicationError;
 use crate::peer_metrics::PeerMetrics;
 
-/// Quick polls after a wake-up. They are needed because an effect can arrive before its state is published.
-const POLLS_AFTER_WAKE: u32 = 3;
-const POLL_AFTER_WAKE: Duration = Duration::from_millis(3);
-
 /// Log time that is further from the clock than this is not advancing.
 const LOG_TIME_OFFSET_MS_MAX: u64 = 60_000;
+
+/// The most records that wait to overtake the others. Further ones keep their place in the outbox.
+const FIRST_RECORDS_MAX: usize = 4_096;
+
+/// What the state machine's effects tell a peer's task.
+#[derive(Default)]
+pub(super) struct Inbox {
+    changed: Notify,
+    /// The records to ship first.
+    first: Mutex<Vec<RecordId>>,
+}
+
+impl Inbox {
+    pub(super) fn wake(&self) {
+        self.changed.notify_one();
+    }
+
+    pub(super) fn ship_first(&self, record: RecordId) {
+        let mut first = self.first.lock().unwrap_or_else(PoisonError::into_inner);
+        if first.len() < FIRST_RECORDS_MAX {
+            first.push(record);
+        }
+        self.wake();
+    }
+
+    fn take_first(&self) -> Vec<RecordId> {
+        std::mem::take(&mut self.first.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
 
 pub(super) struct PeerTask {
     shared: Arc<Shared>,
     region: RegionName,
-    wake: Arc<Notify>,
+    wake: Arc<Inbox>,
     schedule: Schedule,
     batches: JoinSet<BatchResult>,
     keys_of_batches: HashMap<Id, Vec<RecordId>>,
@@ -45,13 +69,12 @@ pub(super) struct PeerTask {
     not_before: Instant,
     /// The peer's recovery count when the back-off was last reset.
     recoveries: u64,
-    quick_polls_left: u32,
     entry: Entry,
     counted_at: Option<Instant>,
 }
 
 impl PeerTask {
-    pub(super) fn new(shared: Arc<Shared>, region: RegionName, wake: Arc<Notify>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, region: RegionName, wake: Arc<Inbox>) -> Self {
         let back_off = shared.limits.back_off;
         Self {
             entry: Entry::new(region.clone()),
@@ -67,7 +90,6 @@ impl PeerTask {
             back_off: BackOff::new(back_off),
             not_before: Instant::now(),
             recoveries: 0,
-            quick_polls_left: 0,
             counted_at: None,
         }
     }
@@ -75,6 +97,8 @@ impl PeerTask {
     /// Runs until cancelled or until the region is unpaired.
     pub(super) async fn run(mut self, cancel: CancellationToken) {
         loop {
+            // The state is read afterwards, so that it has these records.
+            let first = self.wake.take_first();
             let state = self.shared.region.state();
             let Some(peer) = state.peer(&self.region).cloned() else {
                 break;
@@ -82,13 +106,14 @@ impl PeerTask {
 
             self.count(&state);
             self.resume_if_recovered();
+            self.schedule.put_first(&state, &self.region, first);
             self.launch(&state, &peer);
             self.publish_status();
 
             let next_poll = self.next_poll();
             tokio::select! {
                 () = cancel.cancelled() => break,
-                () = self.wake.notified() => self.quick_polls_left = POLLS_AFTER_WAKE,
+                () = self.wake.changed.notified() => {}
                 Some(done) = self.batches.join_next_with_id() => self.complete(done),
                 () = tokio::time::sleep_until(next_poll) => {}
             }
@@ -109,13 +134,9 @@ impl PeerTask {
         }
     }
 
-    fn next_poll(&mut self) -> Instant {
+    fn next_poll(&self) -> Instant {
         let now = Instant::now();
         let mut next = now + self.shared.limits.poll_interval;
-        if self.quick_polls_left > 0 {
-            self.quick_polls_left -= 1;
-            next = now + POLL_AFTER_WAKE;
-        }
         if self.not_before > now {
             next = next.min(self.not_before);
         }

@@ -179,6 +179,16 @@ impl Schedule {
             .extend(ready.into_iter().take(others + QUEUE_GRANTS_MAX));
     }
 
+    /// Puts records at the front of the queue, if the peer still lacks them.
+    pub(crate) fn put_first(&mut self, state: &State, peer: &RegionName, records: Vec<RecordId>) {
+        for record in records.into_iter().rev() {
+            let has_room = self.queue.len() < 2 * QUEUE_KEYS_MAX;
+            if has_room && multi_region::is_still_due(state, peer, &record) {
+                self.queue.push_front(record);
+            }
+        }
+    }
+
     /// Returns unsent records to the front of the queue, in their original order.
     pub(crate) fn put_back(&mut self, keys: Vec<RecordId>) {
         for key in keys.into_iter().rev() {

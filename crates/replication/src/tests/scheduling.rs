@@ -46,6 +46,21 @@ fn back_off_doubles_up_to_its_limit_and_resets() {
 }
 
 #[test]
+fn awaited_record_overtakes_the_queue() {
+    let source = source_with_dirty_keys(4);
+    let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
+    let mut schedule = Schedule::new(BACK_OFF);
+    assert_eq!(schedule.take(&state, &peer, now, 1), [key_name(0)]);
+
+    // The second of these is not in the outbox.
+    schedule.put_first(&state, &peer, vec![key_name(3), key_name(9)]);
+    assert_eq!(
+        schedule.take(&state, &peer, now, 9),
+        [key_name(3), key_name(1), key_name(2)]
+    );
+}
+
+#[test]
 fn record_in_flight_is_not_taken_again() {
     let source = source_with_dirty_keys(3);
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());

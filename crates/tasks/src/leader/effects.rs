@@ -17,6 +17,7 @@ pub async fn apply_effects(
         match emitted.effect {
             Effect::Evict { key, material } => cache.evict(&key, material.as_ref()),
             Effect::Ship { peer } => replication.wake(&peer),
+            Effect::ShipFirst { peer, record } => replication.ship_first(&peer, record),
             // The leader's next poll, at most a second away, finds the due rotation.
             Effect::GenerateRotationMaterial { .. } => {}
         }
