@@ -185,7 +185,7 @@ pub async fn commit_change<A: CallAction, T>(
         let view = commit.begin_attempt().await?;
         let allowed =
             authorize(&Authorizer::new(change.call, &view.state)).map_err(|error| commit.failure(error))?;
-        let plan = commit.plan(&view.state, &|| decide(&allowed))?;
+        let plan = commit.plan(&view.state, &|| decide(&allowed));
 
         let applied = commit.attempt(view, plan).await?;
         if let Some(applied) = applied {

@@ -65,6 +65,20 @@ impl State {
         self.orphans().filter(|key| may_claim(self, key))
     }
 
+    /// Whether a key is an orphan whose role this site means to take, although it may not have begun to claim it.
+    pub fn is_taking_over(&self, key: &Key) -> bool {
+        let is_remaining = self
+            .region()
+            .zip(self.newest_loss())
+            .is_some_and(|(own, newest)| !newest.motion.leaves_out(&own.name));
+        let is_orphan = key
+            .multi_region
+            .as_deref()
+            .is_some_and(|copy| self.is_orphan(copy));
+
+        is_orphan && is_remaining && self.check_fence().is_ok() && would_take_role(self, key)
+    }
+
     /// Previews a failover. Lists the copies here that have no primary now, or would have none if the regions
     /// in `lost` were lost. Each comes with whether it is eligible for the primary role. The list is in order
     /// of key name and starts after `after`.

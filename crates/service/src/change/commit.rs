@@ -3,11 +3,14 @@
 use super::{AppliedChange, AuthorizedChange, ChangeRequest, Region};
 use crate::{Call, CallAction, DECISION_AGE_MAX};
 use kms_authz::Ruling;
+use kms_domain::model::command::SettleLoss;
+use kms_domain::model::key::KeyName;
 use kms_domain::model::proposal::RequestKey;
 use kms_domain::vocabulary::{Principal, Timestamp};
-use kms_domain::{Guard, KmsError, Proposal, Reply, State};
+use kms_domain::{Command, Guard, KmsError, Proposal, Reply, State};
 use kms_platform::errors::OperationError;
 use kms_raft::{ProposeError, View};
+use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -17,6 +20,10 @@ const ATTEMPTS_MAX: u32 = 8;
 
 /// The pause before retrying a proposal whose outcome is unknown.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a change waits for the other sites to yield a key that it names, and how often it looks.
+const TAKEOVER_WAIT_MAX: Duration = Duration::from_secs(2);
+const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What a [`Call`] with any type of action records about its change.
 trait CallRecord: Sync {
@@ -57,6 +64,8 @@ pub(super) struct Commit<'a> {
     unknown: Option<String>,
     /// Whether the latest proposal's outcome is unknown, so that the next attempt has to wait.
     needs_pause: bool,
+    /// Whether an attempt has asked for the call's keys to fail over.
+    has_taken_over: bool,
 }
 
 impl<'a> Commit<'a> {
@@ -72,6 +81,7 @@ impl<'a> Commit<'a> {
             attempts: 0,
             unknown: None,
             needs_pause: false,
+            has_taken_over: false,
         }
     }
 
@@ -146,6 +156,26 @@ impl<'a> Commit<'a> {
     pub(super) async fn attempt(
         &mut self,
         view: Arc<View>,
+        plan: Result<Plan, OperationError>,
+    ) -> Result<Option<AppliedChange<()>>, OperationError> {
+        // Keeping a state costs memory while others change it, so this one is kept only during a failover.
+        let with_orphans = (view.state.orphan_count() > 0).then(|| Arc::clone(&view.state));
+        let outcome = match plan {
+            Ok(plan) => self.carry_out(view, plan).await,
+            Err(error) => Err(error),
+        };
+
+        if let (Err(OperationError::Kms(_)), Some(state)) = (&outcome, with_orphans)
+            && Box::pin(self.take_over_keys(&state)).await
+        {
+            return Ok(None);
+        }
+        outcome
+    }
+
+    async fn carry_out(
+        &mut self,
+        view: Arc<View>,
         plan: Plan,
     ) -> Result<Option<AppliedChange<()>>, OperationError> {
         let proposed = match plan {
@@ -189,6 +219,43 @@ impl<'a> Commit<'a> {
             log_index: applied.log_index,
             view,
         }))
+    }
+
+    /// After a refusal, takes over those of the call's keys that a failover had not reached in `state`. Returns whether
+    /// another attempt may succeed. A large failover would otherwise keep callers waiting for their key's turn.
+    async fn take_over_keys(&mut self, state: &State) -> bool {
+        if self.has_taken_over {
+            return false;
+        }
+        self.has_taken_over = true;
+
+        let is_awaited =
+            |state: &State, name: &KeyName| state.key(name).is_some_and(|key| state.is_taking_over(key));
+        let keys: BTreeSet<KeyName> = (self.call.rulings().iter())
+            .flat_map(|ruling| ruling.guard(state).keys)
+            .map(|(name, _)| name)
+            .filter(|name| is_awaited(state, name))
+            .collect();
+
+        for &key in &keys {
+            let command = Command::SettleLoss(SettleLoss { keys: vec![key] });
+            let proposal = Proposal::internal((self.now)(), command);
+            if self.region.propose(&proposal, self.deadline).await.is_err() {
+                return false;
+            }
+        }
+
+        let deadline = self.deadline.min(Instant::now() + TAKEOVER_WAIT_MAX);
+        while keys
+            .iter()
+            .any(|name| is_awaited(&self.region.view().state, name))
+        {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            tokio::time::sleep(TAKEOVER_POLL_INTERVAL).await;
+        }
+        !keys.is_empty()
     }
 
     /// Returns the caller's error for a failed attempt: `error`, unless an earlier proposal may still take effect.

@@ -13,6 +13,7 @@ use kms_harness::wait::until;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::Instant;
 
 const NEW_SITE: &str = "sa-east-1";
 
@@ -577,4 +578,59 @@ async fn start_with_spare_site() -> anyhow::Result<Sites> {
         pair(&cluster, one, other)?;
     }
     Sites::form_council(cluster).await
+}
+
+/// The successor's leader reaches a key only some time after the resolution, and callers must not notice that.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn key_can_be_managed_from_the_resolution_on() -> anyhow::Result<()> {
+    let sites = Sites::start("managed_at_once").await?;
+    sites.protect_both().await?;
+    let tagged = sites.create_used_key(OWNER, "alias/tagged").await?.arn;
+    let granted = sites.create_used_key(OWNER, "alias/granted").await?.arn;
+    sites.await_delivery(LOST, SUCCESSOR).await?;
+    sites.kill(LOST)?;
+
+    // Until the resolution, the stand-in cannot forward the call.
+    let first_answer = async |operation: &str, request: Value| {
+        let deadline = Instant::now() + SETTLED;
+        loop {
+            let response = sites.send(STAND_IN, operation, &request).await?;
+            let is_early = response["__type"] == "DependencyTimeoutException"
+                && !response.to_string().contains("is moving");
+            if !is_early || Instant::now() > deadline {
+                return anyhow::Ok(response);
+            }
+        }
+    };
+    let tag = json!({"KeyId": tagged, "Tags": [{"TagKey": "a", "TagValue": "b"}]});
+    let grantee = format!("arn:aws:iam::{ACCOUNT}:root");
+    let grant = json!({"KeyId": granted, "GranteePrincipal": grantee, "Operations": ["Decrypt"]});
+
+    let (tag, grant) = std::thread::scope(|scope| {
+        let runtime = tokio::runtime::Handle::current();
+        let sites = &sites;
+        let promoting = scope.spawn(move || runtime.block_on(sites.promote()));
+        let calls = async {
+            tokio::try_join!(
+                first_answer("TagResource", tag),
+                first_answer("CreateGrant", grant)
+            )
+        };
+        let answers = tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(calls));
+        promoting
+            .join()
+            .expect("the failover does not panic")
+            .and(answers)
+    })?;
+    assert!(tag["__type"].is_null(), "{tag}");
+    assert!(grant["GrantId"].is_string(), "{grant}");
+
+    sites.cluster.bring_up_region(LOST).await?;
+    sites.fail_back().await?;
+    sites
+        .expect(OWNER, "ListResourceTags", on(&tagged), "TagValue")
+        .await?;
+    sites.expect(OWNER, "ListGrants", on(&granted), "Decrypt").await?;
+    sites.cluster.passed();
+    Ok(())
 }
