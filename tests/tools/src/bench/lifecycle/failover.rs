@@ -4,7 +4,7 @@ use super::{Run, STEP_WITHIN};
 use crate::bench::http::plain::request_json;
 use crate::bench::report::{Figure, Threshold};
 use crate::bench::sites::{OWNER, PARTNER};
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_harness::calls::{SETTLED, encrypt};
@@ -14,10 +14,10 @@ use kms_harness::http_callers::Call;
 use kms_harness::load::open_loop;
 use kms_harness::wait::until;
 use kms_proto::kms::v1::ListKeysRequest;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io::Write;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const PLAINTEXT: &[u8] = b"an order";
 const DECRYPTS_PER_SECOND: f64 = 50.0;
@@ -25,11 +25,21 @@ const DECRYPTS_PER_SECOND: f64 = 50.0;
 /// The application uses one in this many keys. They are spread over all ids, by which a failover proceeds.
 const KEYS_PER_SAMPLE: usize = 250;
 
-/// Decrypt calls that are signed for the owner's region and sent to the partner.
+/// Part of the error for a change that the partner has tried to forward to the owner.
+const BLOCK_ADVICE: &str = "kmsctl blocks add";
+
+const CHANGE_PAUSE: Duration = Duration::from_millis(20);
+
+/// How soon after the resolution the changes must have succeeded, in seconds.
+const MANAGED_WITHIN_S: f64 = 5.0;
+
+/// Calls that are signed for the owner's region and sent to the partner.
 #[derive(Clone)]
 struct Application {
     port: u16,
     calls: Arc<[Call]>,
+    /// CreateKey, and changes to the key that a failover reaches last.
+    changes: Arc<[Call]>,
 }
 
 impl Application {
@@ -41,6 +51,28 @@ impl Application {
             "Decrypt returned another plaintext"
         );
         Ok(())
+    }
+
+    /// Waits until the partner no longer forwards changes, which shows the resolution. Returns the time from the last
+    /// call that it forwarded until all changes have succeeded.
+    async fn manage(self) -> anyhow::Result<Duration> {
+        let began = Instant::now();
+        let mut unresolved_at = began;
+        for change in self.changes.iter() {
+            loop {
+                let sent_at = Instant::now();
+                let Err(error) = request_json(self.port, &change.sign()?.serialize()).await else {
+                    break;
+                };
+
+                if format!("{error:#}").contains(BLOCK_ADVICE) {
+                    unresolved_at = sent_at;
+                }
+                ensure!(began.elapsed() < STEP_WITHIN, "a change keeps failing: {error:#}");
+                tokio::time::sleep(CHANGE_PAUSE).await;
+            }
+        }
+        Ok(unresolved_at.elapsed())
     }
 
     /// Decrypts for as long as `step` runs, and returns the figures of those calls.
@@ -89,7 +121,9 @@ impl Run<'_> {
         })
         .await?;
 
-        let decrypts = application.during("failover", Box::pin(self.fail_over())).await?;
+        let decrypts = application
+            .during("failover", Box::pin(self.fail_over(&application)))
+            .await?;
         decrypts.into_iter().try_for_each(|figure| self.record(figure))?;
 
         let decrypts = application.during("failback", Box::pin(self.fail_back())).await?;
@@ -102,7 +136,11 @@ impl Run<'_> {
         let port = self.cluster.port(&self.partner, Endpoint::Http);
         let mut kms = self.cluster.kms(&self.owner)?;
 
+        let call =
+            |operation, body: Value| Call::to_port(port, OWNER, &credentials, operation, body.to_string());
+
         let mut calls = Vec::new();
+        let mut last_key = None;
         let mut marker = None;
         loop {
             let request = ListKeysRequest {
@@ -114,30 +152,39 @@ impl Run<'_> {
             for key in page.keys.iter().step_by(KEYS_PER_SAMPLE) {
                 let ciphertext = encrypt(&mut kms, &key.key_id, PLAINTEXT).await?;
                 let body = json!({"CiphertextBlob": STANDARD.encode(ciphertext)});
-                calls.push(Call::to_port(
-                    port,
-                    OWNER,
-                    &credentials,
-                    "Decrypt",
-                    body.to_string(),
-                ));
+                calls.push(call("Decrypt", body));
             }
 
+            last_key = page.keys.last().map(|key| key.key_id.clone()).or(last_key);
             marker = page.next_marker;
             if marker.is_none() {
                 break;
             }
         }
 
-        ensure!(!calls.is_empty(), "the account has no keys");
+        let key = last_key.context("the account has no keys")?;
+        let grantee = format!("arn:aws:iam::{ACCOUNT}:root");
+        let changes = [
+            call(
+                "UpdateKeyDescription",
+                json!({"KeyId": key, "Description": "changed"}),
+            ),
+            call(
+                "CreateGrant",
+                json!({"KeyId": key, "GranteePrincipal": grantee, "Operations": ["Decrypt"]}),
+            ),
+            call("CreateKey", json!({})),
+        ];
         Ok(Application {
             port,
             calls: calls.into(),
+            changes: changes.into(),
         })
     }
 
-    async fn fail_over(&mut self) -> anyhow::Result<()> {
+    async fn fail_over(&mut self, application: &Application) -> anyhow::Result<()> {
         self.cluster.kill(&self.owner)?;
+        let managing = tokio::spawn(application.clone().manage());
 
         let promote = [
             "disaster",
@@ -150,6 +197,10 @@ impl Run<'_> {
             "--although-it-answers",
         ];
         self.time_command("failover", PARTNER, &promote).await?;
+
+        let managed = managing.await??.as_secs_f64();
+        let figure = Figure::plain("change, grant and new key after the resolution", managed, "s");
+        self.record(figure.must_be(Threshold::AtMost(MANAGED_WITHIN_S)))?;
         self.record_memory("after the failover", &self.partner.clone())
     }
 
