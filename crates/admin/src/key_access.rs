@@ -5,13 +5,14 @@ use kms_authz::Context;
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
+use kms_service::access_report::{self, EncodedPage};
 use std::sync::Arc;
 
 impl AdminCall {
     pub(crate) async fn list_key_access(
         &self,
         request: v1::ListKeyAccessRequest,
-    ) -> Result<v1::ListKeyAccessResponse, OperationError> {
+    ) -> Result<EncodedPage, OperationError> {
         let context = Context {
             services: Arc::new(self.config.services.clone()),
             ..self.call.context.clone()
@@ -21,7 +22,7 @@ impl AdminCall {
             state
                 .check_fence()
                 .map_err(|fenced| KmsError::UnsupportedOperation(fenced.to_string()))?;
-            kms_service::access_report::list(state, &context, &request)
+            access_report::list(state, &context, &request)
         })
         .await
     }

@@ -44,6 +44,19 @@ const GLOBAL: &[&str] = &[
     "kms:ViaService",
 ];
 
+/// Keys that describe the requested key.
+const OF_KEYS: &[&str] = &[
+    "kms:CustomerMasterKeySpec",
+    "kms:CustomerMasterKeyUsage",
+    "kms:KeyOrigin",
+    "kms:KeySpec",
+    "kms:KeyUsage",
+    "kms:MultiRegion",
+    "kms:MultiRegionKeyType",
+    "kms:RequestAlias",
+    "kms:ResourceAliases",
+];
+
 const WITH_ENCRYPTION_CONTEXT: &[&str] = &[
     "kms:Encrypt",
     "kms:Decrypt",
@@ -55,20 +68,7 @@ const WITH_ENCRYPTION_CONTEXT: &[&str] = &[
 
 /// Keys that are present only for certain actions, apart from those in `parameters.rs`.
 const SCOPED: &[(&[&str], &[&str])] = &[
-    (
-        &[
-            "kms:CustomerMasterKeySpec",
-            "kms:CustomerMasterKeyUsage",
-            "kms:KeyOrigin",
-            "kms:KeySpec",
-            "kms:KeyUsage",
-            "kms:MultiRegion",
-            "kms:MultiRegionKeyType",
-            "kms:RequestAlias",
-            "kms:ResourceAliases",
-        ],
-        &["kms:*"],
-    ),
+    (OF_KEYS, &["kms:*"]),
     (
         &["kms:EncryptionContext:", "kms:EncryptionContextKeys"],
         WITH_ENCRYPTION_CONTEXT,
@@ -212,10 +212,33 @@ pub(crate) fn is_present_for(key: &str, action: &str) -> bool {
     is_parameter || lists(GLOBAL, key) || SCOPED.iter().any(is_in_scope)
 }
 
+/// Whether a condition key can have another value, or be absent, for another action on the same key.
+pub(crate) fn differs_between_key_actions(key: &str) -> bool {
+    let is_common = lists(GLOBAL, key) || lists(OF_KEYS, key) || why_never_present(key).is_some();
+    !is_common || lists(&["aws:RequestTag/", "aws:TagKeys"], key)
+}
+
 /// Returns the reason that a condition key documented by AWS is never present here, if that is the case.
 pub(crate) fn why_never_present(key: &str) -> Option<&'static str> {
     let found = NEVER_PRESENT.iter().find(|(_, keys)| lists(keys, key));
     found.map(|(why, _)| *why)
+}
+
+/// Every key and prefix that this file or `parameters.rs` lists for KMS.
+#[cfg(test)]
+pub(crate) fn documented_keys() -> impl Iterator<Item = &'static str> {
+    let parameters = Operation::ALL
+        .iter()
+        .flat_map(|operation| condition_parameters(*operation));
+    let listed = SCOPED
+        .iter()
+        .map(|(keys, _)| *keys)
+        .chain(NEVER_PRESENT.iter().map(|(_, keys)| *keys));
+    listed
+        .flatten()
+        .chain(GLOBAL)
+        .chain(parameters.map(|(key, ..)| key))
+        .copied()
 }
 
 #[cfg(test)]
@@ -256,18 +279,7 @@ mod tests {
     #[test]
     fn manual_lists_every_condition_key() {
         let manual = include_str!("../../../docs/reference/policies.md").to_lowercase();
-        let parameters = Operation::ALL
-            .iter()
-            .flat_map(|operation| condition_parameters(*operation));
-        let listed = SCOPED
-            .iter()
-            .map(|(keys, _)| *keys)
-            .chain(NEVER_PRESENT.iter().map(|(_, keys)| *keys));
-        for key in listed
-            .flatten()
-            .chain(GLOBAL)
-            .chain(parameters.map(|(key, ..)| key))
-        {
+        for key in documented_keys() {
             assert!(manual.contains(&format!("`{}", key.to_lowercase())), "{key}");
         }
     }

@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 mod addressed_region;
+mod alike_actions;
 mod authorized;
 mod case_insensitive;
 mod condition_keys;
@@ -46,6 +47,7 @@ mod tests;
 mod unknown_keys;
 mod web_identity;
 
+pub use alike_actions::AlikeActions;
 pub use authorized::{Authorized, Denied, Ruling, authorize};
 pub use condition_keys::TRAILING_DAYS;
 pub use decision::{Decision, Reason, Verdict};

@@ -96,11 +96,7 @@ fn describe(
         } else {
             "a disputed version of a policy".to_owned()
         };
-        conditions.push(format!(
-            "{word} {} ({})",
-            clause.condition,
-            name_of(clause, policy)
-        ));
+        conditions.push([word, " ", &clause.condition, " (", &name_of(clause, policy), ")"].concat());
     }
     if let omitted @ 1.. = (assumed.len() + way.denies.len()).saturating_sub(CONDITIONS_MAX) {
         conditions.push(format!(
@@ -189,7 +185,7 @@ fn grant_condition(grant: &Grant, action: Action) -> Option<String> {
 fn name_of(clause: &Clause, policy: String) -> String {
     let number = clause.at.statement + 1;
     match clause.sid.as_deref() {
-        None | Some("") => format!("statement {number} of {policy}"),
+        None | Some("") => ["statement ", &number.to_string(), " of ", &policy].concat(),
         Some(sid) => format!("statement {number} {:?} of {policy}", shortened(sid.to_owned())),
     }
 }
@@ -204,7 +200,7 @@ fn policy_of(state: &State, caller: &Caller, clause: &Clause) -> String {
             let row = principal_id(state, caller).and_then(|id| state.iam_resource(&id));
             match row.and_then(|row| policy_at(state, row, clause.at.document)) {
                 Some((name, holder)) => {
-                    format!("policy {name} of {} {}", holder.kind().as_str(), holder.name)
+                    ["policy ", name, " of ", holder.kind().as_str(), " ", &holder.name].concat()
                 }
                 // A caller without a user or role is an administrator.
                 None => "policy AdministratorAccess".to_owned(),

@@ -30,7 +30,7 @@ impl Action {
 }
 
 /// An action pattern in a policy, such as `*` or `kms:Describe*`.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ActionPattern(Pattern);
 
 impl ActionPattern {

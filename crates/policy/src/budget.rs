@@ -36,6 +36,10 @@ impl<'a> Context<'a> {
         }
     }
 
+    pub(crate) const fn steps_taken(&self) -> usize {
+        DECISION_STEPS_MAX - self.steps_left
+    }
+
     /// Deducts `steps` from the budget. Call it before doing the work.
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), BudgetExhausted> {
         self.steps_left = self.steps_left.checked_sub(steps).ok_or(BudgetExhausted)?;

@@ -92,7 +92,7 @@ impl Condition {
             key: key_name(key)?,
             operator,
             values: Values::parse(operator.test, values, variables)?,
-            text: format!("{key} {name} {}", values_text(values)).into(),
+            text: [key, name, &values_text(values)].join(" ").into(),
         })
     }
 

@@ -298,6 +298,6 @@ const KMS_ACROSS_ACCOUNTS: [&str; 22] = [
 ];
 
 /// Whether a policy can allow this action for callers in other accounts.
-fn works_across_accounts(action: &Action) -> bool {
+pub(crate) fn works_across_accounts(action: &Action) -> bool {
     action.service() != "kms" || KMS_ACROSS_ACCOUNTS.contains(&action.operation())
 }

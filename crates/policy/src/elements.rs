@@ -1,13 +1,11 @@
 //! Reads the elements of a policy or statement, and detects unknown ones.
 
-use std::collections::BTreeMap;
-
 use crate::Malformed;
 use crate::json::{Json, Members};
 use crate::malformed::quoted;
 
-/// The elements of a policy or statement that have not been parsed yet.
-pub(crate) struct Elements<'a>(BTreeMap<&'a str, &'a Json>);
+/// The elements of a policy or statement that have not been parsed yet, in the order of their names.
+pub(crate) struct Elements<'a>(Vec<(&'a str, &'a Json)>);
 
 impl<'a> Elements<'a> {
     pub(crate) fn of(members: &'a Members) -> Self {
@@ -25,7 +23,8 @@ impl<'a> Elements<'a> {
         name: &str,
         read: impl FnOnce(&Json) -> Result<T, Malformed>,
     ) -> Result<Option<T>, Malformed> {
-        let element = self.0.remove(name);
+        let index = self.0.iter().position(|(known, _)| *known == name);
+        let element = index.map(|index| self.0.remove(index).1);
         element
             .map(|element| read(element).map_err(|malformed| malformed.within(name)))
             .transpose()
@@ -35,12 +34,11 @@ impl<'a> Elements<'a> {
     /// second argument of `read` is true for the `Not` form.
     pub(crate) fn read_or_negated<T>(
         &mut self,
-        name: &str,
+        [name, not]: [&str; 2],
         read: impl Fn(&Json, bool) -> Result<T, Malformed>,
     ) -> Result<Option<T>, Malformed> {
-        let not = format!("Not{name}");
         let one = self.read(name, |element| read(element, false))?;
-        let other = self.read(&not, |element| read(element, true))?;
+        let other = self.read(not, |element| read(element, true))?;
         if one.is_some() && other.is_some() {
             return Err(Malformed::new(format!(
                 "a statement cannot have both {name} and {not}"
@@ -51,8 +49,8 @@ impl<'a> Elements<'a> {
 
     /// Fails if any element has not been read. `of` names the enclosing object in the error.
     pub(crate) fn reject_unknown(&self, of: &str) -> Result<(), Malformed> {
-        match self.0.keys().next() {
-            Some(unknown) => Err(Malformed::new(format!(
+        match self.0.first() {
+            Some((unknown, _)) => Err(Malformed::new(format!(
                 "{} is not a valid element of {of}",
                 quoted(unknown)
             ))),

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod action;
+mod action_groups;
 mod arn;
 mod assumptions;
 mod budget;
@@ -38,6 +39,7 @@ mod tests;
 mod web_identity;
 mod wildcard;
 
+pub use action_groups::{ActionGroups, ActionList, ActionSet, positions};
 pub use assumptions::{Assumptions, Candidate};
 pub use check::{Environment, FINDINGS_MAX, Finding, Impact, KeyValues, Problem, check};
 pub use decide::decide;

@@ -6,7 +6,7 @@ use crate::json::Json;
 use crate::malformed::quoted;
 
 /// A principal named in a policy.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PrincipalName {
     /// Every principal: `*` or `{"AWS": "*"}`.
     Anyone,

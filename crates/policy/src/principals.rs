@@ -4,7 +4,7 @@ use crate::json::Json;
 use crate::{Caller, CallerKind, Malformed, PrincipalName, ResourcePolicy, SessionArn};
 
 /// A Principal or NotPrincipal.
-#[derive(Debug)]
+#[derive(Debug, Hash)]
 pub(crate) struct Principals {
     /// Whether this is a NotPrincipal, which covers every principal except those in `names`.
     negated: bool,

@@ -5,7 +5,7 @@ use crate::budget::Context;
 use crate::statement::Effect;
 use crate::{Document, Fact, Facts};
 
-struct NoFacts;
+pub(crate) struct NoFacts;
 
 impl Facts for NoFacts {
     fn fact(&self, _: &str) -> Fact<'_> {

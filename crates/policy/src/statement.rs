@@ -28,7 +28,7 @@ pub(crate) struct Statement {
     pub(crate) conditions: Vec<Condition>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Effect {
     Allow,
     Deny,
@@ -129,6 +129,11 @@ impl Statement {
         }
     }
 
+    /// The statement's action patterns, and whether they are those of NotAction.
+    pub(crate) fn action_patterns(&self) -> (&[ActionPattern], bool) {
+        (&self.actions.patterns, self.actions.negated)
+    }
+
     /// Whether the statement covers this action. Check this first: it rules out most statements and reads no
     /// condition keys.
     pub(crate) fn covers_action(
@@ -223,7 +228,7 @@ impl Resources {
 }
 
 fn principals(elements: &mut Elements<'_>, kind: Kind) -> Result<Option<Principals>, Malformed> {
-    let principals = elements.read_or_negated("Principal", Principals::parse)?;
+    let principals = elements.read_or_negated(["Principal", "NotPrincipal"], Principals::parse)?;
     match (kind, &principals) {
         (Kind::Identity, Some(_)) => Err(Malformed::new(
             "an identity policy cannot have a Principal: it applies to the identity it is attached to",
@@ -238,7 +243,7 @@ fn principals(elements: &mut Elements<'_>, kind: Kind) -> Result<Option<Principa
 }
 
 fn actions(elements: &mut Elements<'_>) -> Result<Actions, Malformed> {
-    let actions = elements.read_or_negated("Action", |actions, negated| {
+    let actions = elements.read_or_negated(["Action", "NotAction"], |actions, negated| {
         let patterns = actions.each(|action| ActionPattern::parse(action.text()?))?;
         Ok(Actions { negated, patterns })
     })?;
@@ -246,7 +251,7 @@ fn actions(elements: &mut Elements<'_>) -> Result<Actions, Malformed> {
 }
 
 fn resources(elements: &mut Elements<'_>, kind: Kind, variables: Variables) -> Result<Resources, Malformed> {
-    let resources = elements.read_or_negated("Resource", |resources, negated| {
+    let resources = elements.read_or_negated(["Resource", "NotResource"], |resources, negated| {
         let patterns = resources.each(|resource| resource_patterns(resource.text()?, variables))?;
         // Only `*` produces no patterns.
         let all = patterns.iter().any(Vec::is_empty);

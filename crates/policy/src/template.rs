@@ -66,6 +66,7 @@ impl Template {
         let mut rest = text;
 
         while variables == Variables::Replaced
+            && rest.contains('$')
             && let Some((before, remainder)) = rest.split_once("${")
         {
             fixed.extend(comparison.pattern(before));

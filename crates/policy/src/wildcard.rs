@@ -12,7 +12,7 @@ const ANY: u8 = 0xFF;
 const ONE: u8 = 0xFE;
 
 /// A compiled wildcard pattern.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pattern {
     bytes: Vec<u8>,
     /// The number of bytes before the first wildcard, or the whole length if there is none.

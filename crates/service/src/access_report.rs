@@ -1,7 +1,7 @@
 //! Lists who may use a key, and which keys a principal may use.
 //!
 //! Every user, role and account that could be allowed is evaluated with the code that decides real calls: once with the
-//! policies alone, and once with each of its grants. Conditions on what differs from call to call stay open, and are
+//! policies alone, and once with each of its grants. Actions that no policy tells apart share an evaluation. Conditions on what differs from call to call stay open, and are
 //! listed. A site answers for all copies that it has, and `kmsctl` merges the answers of all sites.
 
 mod actions;
@@ -14,24 +14,31 @@ mod subjects;
 pub use actions::actions_of;
 pub use candidates::Callers;
 
+use crate::audit::AuditPayload;
+use crate::secret_fields::SecretFields;
 use crate::validation::{KeyForms, key_reference};
+use actions::Actions;
 use actors::{Actor, Actors};
 use kms_authz::{Action, Context, grants_to};
+use kms_domain::model::grant::Grant;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::vocabulary::{GrantId, KeyArn, RegionName};
 use kms_domain::{KmsError, Operation, Resolved, State};
 use kms_platform::errors::{OperationError, invalid};
+use kms_policy::ActionSet;
 use kms_proto::admin::v1;
 use named::Named;
 use prost::Message;
 use rows::Target;
+use serde_json::value::RawValue;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use subjects::{Subject, find_key};
 
-/// A page ends after the position that reaches this size.
-const PAGE_BYTES_MAX: usize = 1 << 20;
+/// A page ends after the position that reaches this size. Each page also costs a round trip, an audit record and a
+/// pause, and leaves room below gRPC's usual limit of 4 MiB.
+const PAGE_BYTES_MAX: usize = 3 << 20;
 
 /// A page ends after this time, even if it is empty, because other scans wait for it.
 const PAGE_DURATION_MAX: Duration = Duration::from_millis(100);
@@ -42,6 +49,29 @@ const BATCH_GRANTS_MAX: usize = 256;
 /// Sorts after the position of every actor.
 const AFTER_ALL_ACTORS: &str = "~";
 
+/// A ListKeyAccessResponse whose rows are encoded already. Keeping their many strings until the page is complete
+/// would take longer than evaluating them.
+#[derive(Message)]
+pub struct EncodedPage {
+    #[prost(string, optional, tag = "1")]
+    key_arn: Option<String>,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    access: Vec<Vec<u8>>,
+    #[prost(string, optional, tag = "3")]
+    next_marker: Option<String>,
+}
+
+impl SecretFields for EncodedPage {
+    fn zeroize_secrets(&mut self) {}
+}
+
+/// The audit trail has no response of a read.
+impl AuditPayload for EncodedPage {
+    fn audit_json(&self) -> Option<Box<RawValue>> {
+        None
+    }
+}
+
 /// Returns one page of ListKeyAccess. `context` has the time, the region and the configured services.
 ///
 /// # Errors
@@ -50,7 +80,7 @@ pub fn list(
     state: &State,
     context: &Context,
     request: &v1::ListKeyAccessRequest,
-) -> Result<v1::ListKeyAccessResponse, OperationError> {
+) -> Result<EncodedPage, OperationError> {
     if request.key.is_none() && request.principal.is_none() {
         return Err(invalid("a key or a principal is required"));
     }
@@ -81,7 +111,7 @@ pub fn list(
     let mut page = Page {
         state,
         context,
-        actions: &actions,
+        actions: Actions::new(actions),
         after,
         deadline: Instant::now() + PAGE_DURATION_MAX,
         rows: Vec::new(),
@@ -94,7 +124,7 @@ pub fn list(
         .try_for_each(|key| page.add_key(key, subject.as_ref()));
 
     let copy = key.and_then(|key| state.key(&key));
-    Ok(v1::ListKeyAccessResponse {
+    Ok(EncodedPage {
         key_arn: copy.map(|key| arn_of(key, &context.region).to_string()),
         access: page.rows,
         next_marker: end.break_value(),
@@ -150,11 +180,11 @@ impl<'a> Position<'a> {
 struct Page<'a> {
     state: &'a State,
     context: &'a Context,
-    actions: &'a [Action],
+    actions: Actions,
     /// The last position of the previous page.
     after: Option<Position<'a>>,
     deadline: Instant,
-    rows: Vec<v1::KeyAccess>,
+    rows: Vec<Vec<u8>>,
     bytes: usize,
 }
 
@@ -172,12 +202,9 @@ impl Page<'_> {
                 named.add(self.state, arn);
             }
         }
-        let actions = subject.map_or_else(
-            || self.actions.to_vec(),
-            |subject| subject.actions_on(&key, &named),
-        );
-        if !actions.is_empty() {
-            self.add_actors(&key, &named, &actions, subject, after)?;
+        let wanted = subject.map_or(ActionSet::MAX, |subject| subject.actions_on(&key, &named));
+        if wanted != 0 {
+            self.add_actors(&key, &named, wanted, subject, after)?;
         }
 
         if self.is_full() {
@@ -190,7 +217,7 @@ impl Page<'_> {
         &mut self,
         key: &Arc<Key>,
         named: &Named<'_>,
-        actions: &[Action],
+        wanted: ActionSet,
         subject: Option<&Subject<'_>>,
         after: Option<Position<'_>>,
     ) -> ControlFlow<String> {
@@ -209,7 +236,8 @@ impl Page<'_> {
             state,
             context: &context,
             key: &resolved,
-            actions: actions::possible_on(state, &resolved, actions),
+            possible: self.actions.possible_on(state, &resolved, wanted),
+            is_one_of_many: subject.is_some(),
         };
         let actors = Actors {
             state,
@@ -240,11 +268,13 @@ impl Page<'_> {
         actors.retain(|actor| after.is_none_or(|after| after.actor <= actor.position.as_str()));
         actors.sort_by(|one, other| one.position.cmp(&other.position));
 
+        let key = target.key.name();
+        let key_id = key.key_id.to_string();
         for actor in &actors {
-            let position = format!("{} {}", target.key.name(), actor.position);
+            let position = [key.account.as_str(), "/", &key_id, " ", &actor.position].concat();
             let resumed = after.filter(|after| after.actor == actor.position);
             if resumed.is_none() {
-                self.add(target.rows(actor, None, &position), &position)?;
+                self.add(target, actor, None, &position)?;
             }
 
             let mut last = resumed.and_then(|after| after.grant);
@@ -258,7 +288,7 @@ impl Page<'_> {
                 );
                 for grant in &grants {
                     let position = format!("{position} {}", grant.id);
-                    self.add(target.rows(actor, Some(grant), &position), &position)?;
+                    self.add(target, actor, Some(grant), &position)?;
                     last = Some(grant.id);
                 }
                 if grants.len() < BATCH_GRANTS_MAX {
@@ -269,8 +299,15 @@ impl Page<'_> {
         Continue(())
     }
 
-    fn add(&mut self, rows: Vec<v1::KeyAccess>, position: &str) -> ControlFlow<String> {
-        self.bytes += rows.iter().map(Message::encoded_len).sum::<usize>();
+    fn add(
+        &mut self,
+        target: &Target<'_>,
+        actor: &Actor,
+        grant: Option<&Grant>,
+        position: &str,
+    ) -> ControlFlow<String> {
+        let rows = target.rows(&mut self.actions, actor, grant, position);
+        self.bytes += rows.iter().map(Vec::len).sum::<usize>();
         self.rows.extend(rows);
         if self.is_full() {
             return Break(position.to_owned());

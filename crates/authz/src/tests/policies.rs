@@ -1,6 +1,7 @@
 //! Tests of policies and grants against a real state. `kms-policy` tests the parsing and matching of
 //! documents.
 
+mod alike_actions;
 mod callers;
 mod condition_values;
 mod cross_account;

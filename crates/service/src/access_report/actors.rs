@@ -69,6 +69,15 @@ impl ActorKind {
         }
     }
 
+    /// The callers whose permissions are compared with the actor's.
+    pub(super) fn related_callers(&self) -> &[Caller] {
+        match self {
+            Self::Role { named: callers } | Self::Certificate { others: callers } => callers,
+            Self::Session { role } => role.as_slice(),
+            Self::User { .. } | Self::Account | Self::ProxyStore(_) => &[],
+        }
+    }
+
     /// Whether the actor's protocol offers the action.
     pub(super) const fn can_request(&self, action: Action) -> bool {
         match (self, action) {

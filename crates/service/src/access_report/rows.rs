@@ -1,12 +1,13 @@
 //! Evaluates one actor's actions on one key, and groups those that are allowed in the same way.
 
-use super::actions::kinds_of;
+use super::actions::{Actions, Possible};
 use super::actors::{Actor, ActorKind};
 use kms_authz::{Action, Caller, Context, Parameters, Permission, Request, Resource, permissions};
 use kms_domain::model::grant::Grant;
 use kms_domain::{Resolved, State};
+use kms_policy::{ActionGroups, ActionSet};
 use kms_proto::admin::v1::KeyAccess;
-use std::collections::BTreeMap;
+use prost::Message;
 
 /// A key, and the actions to evaluate on it.
 pub(super) struct Target<'a> {
@@ -14,60 +15,103 @@ pub(super) struct Target<'a> {
     /// Its caller is replaced for each actor.
     pub(super) context: &'a Context,
     pub(super) key: &'a Resolved,
-    /// Each with whether the key's state has to change first.
-    pub(super) actions: Vec<(Action, bool)>,
+    pub(super) possible: Possible,
+    /// Whether the same actors are evaluated on further keys.
+    pub(super) is_one_of_many: bool,
 }
 
 impl Target<'_> {
-    /// Returns what the policies allow the actor, or else what one of its grants allows.
-    pub(super) fn rows(&self, actor: &Actor, grant: Option<&Grant>, position: &str) -> Vec<KeyAccess> {
-        let context = self.context_of(&actor.caller);
-        let mut groups: BTreeMap<Permission, Vec<Action>> = BTreeMap::new();
-        for &(action, awaits_state) in &self.actions {
+    /// Returns the encoded rows of what the policies allow the actor, or else what one of its grants allows.
+    pub(super) fn rows(
+        &self,
+        actions: &mut Actions,
+        actor: &Actor,
+        grant: Option<&Grant>,
+        position: &str,
+    ) -> Vec<Vec<u8>> {
+        let groups = self.alike_actions(actions, actor, grant);
+        let mut allowed: Vec<(Permission, ActionSet)> = Vec::new();
+        for &group in groups.sets() {
+            let Some(action) = actions.of(group).next() else {
+                continue;
+            };
             if !actor.kind.can_request(action) {
                 continue;
             }
-            for mut permission in self.own_permissions(actor, &context, action, grant) {
+
+            let evaluate = || self.own_permissions(actor, action, grant);
+            let permissions = match groups.outline_of(group).filter(|_| self.is_one_of_many) {
+                Some(outline) => actions.evaluate_once(outline, group, evaluate),
+                None => evaluate(),
+            };
+            for mut permission in permissions {
                 permission
                     .conditions
                     .extend(actor.kind.condition().map(str::to_owned));
-                if awaits_state {
+                if group & self.possible.awaiting_state != 0 {
                     let state = self.state.key_state(&self.key.key).as_str();
                     permission
                         .conditions
                         .push(format!("if the key is no longer {state}"));
                 }
-                groups.entry(permission).or_default().push(action);
+                match allowed.iter_mut().find(|(known, _)| *known == permission) {
+                    Some((_, known)) => *known |= group,
+                    None => allowed.push((permission, group)),
+                }
             }
         }
 
-        let rows = groups.into_iter().map(|(permission, actions)| KeyAccess {
-            position: position.to_owned(),
-            key_arn: self.key.arn.to_string(),
-            principal: actor.name.clone(),
-            principal_type: actor.kind.name().to_owned(),
-            kinds: kinds_of(&actions),
-            actions: actions.iter().map(ToString::to_string).collect(),
-            allowed_by: permission.allowed_by,
-            grant_id: grant.map(|grant| grant.id.to_string()),
-            conditions: permission.conditions,
+        allowed.sort();
+        let rows = allowed.into_iter().map(|(permission, set)| {
+            let row = KeyAccess {
+                position: position.to_owned(),
+                key_arn: self.key.arn.to_text(),
+                principal: actor.name.clone(),
+                principal_type: actor.kind.name().to_owned(),
+                kinds: Vec::new(),
+                actions: Vec::new(),
+                allowed_by: permission.allowed_by,
+                grant_id: grant.map(|grant| grant.id.to_string()),
+                conditions: permission.conditions,
+            };
+
+            // The concatenation of two encoded messages has the fields of both.
+            let names = actions.encoded_names(set);
+            let mut encoded = Vec::with_capacity(row.encoded_len() + names.len());
+            row.encode_raw(&mut encoded);
+            encoded.extend_from_slice(names);
+            encoded
         });
         rows.collect()
     }
 
+    /// Groups the possible actions so that one of each group can be evaluated for all.
+    fn alike_actions(&self, actions: &mut Actions, actor: &Actor, grant: Option<&Grant>) -> ActionGroups {
+        let mut groups = ActionGroups::of(self.possible.actions);
+
+        // A grant and a proxy store's offer name their actions themselves.
+        if grant.is_some() || matches!(actor.kind, ActorKind::ProxyStore(_)) {
+            groups.separate(self.possible.actions);
+            return groups;
+        }
+        groups.split(self.possible.awaiting_state);
+        groups.depend_on(&(&actor.position, actor.kind.related_callers().len()));
+        for caller in std::iter::once(&actor.caller).chain(actor.kind.related_callers()) {
+            groups.depend_on(&caller.principal().arn());
+            actions
+                .alike
+                .split_for(&mut groups, self.state, (self.context, caller), self.key);
+        }
+        groups
+    }
+
     /// Returns the actor's permissions, unless the rows of a related actor say the same.
-    fn own_permissions(
-        &self,
-        actor: &Actor,
-        context: &Context,
-        action: Action,
-        grant: Option<&Grant>,
-    ) -> Vec<Permission> {
-        let mut own = self.permissions(context, action, grant);
+    fn own_permissions(&self, actor: &Actor, action: Action, grant: Option<&Grant>) -> Vec<Permission> {
+        let of = |caller: &Caller| self.permissions(&self.context_of(caller), action, grant);
+        let mut own = of(&actor.caller);
         if own.is_empty() {
             return own;
         }
-        let of = |other: &Caller| self.permissions(&self.context_of(other), action, grant);
 
         match &actor.kind {
             ActorKind::Role { named } => {

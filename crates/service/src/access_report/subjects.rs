@@ -8,8 +8,8 @@ use kms_domain::model::iam::IamResource;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::vocabulary::{AccountId, AliasName, IamKind, KeyReference, RegionName};
 use kms_domain::{KmsError, State};
-use kms_policy::SessionArn;
-use std::collections::BTreeSet;
+use kms_policy::{ActionSet, SessionArn};
+use std::collections::BTreeMap;
 
 /// Finds this site's copy of a key. An alias name is looked up in `region`, among all accounts.
 pub(super) fn find_key(
@@ -65,9 +65,10 @@ pub(super) struct Subject<'s> {
     /// The user or role. `None` for the account itself.
     row: Option<&'s IamResource>,
     session: Option<&'s str>,
-    /// The requested actions, each with the ids of the keys on which the principal's own policies could allow it.
-    /// `None` stands for any key.
-    reach: Vec<(Action, Option<BTreeSet<&'s str>>)>,
+    /// The actions that the principal's own policies could allow on any key.
+    on_any_key: ActionSet,
+    /// The further actions that they could allow, by key id.
+    on_named_keys: BTreeMap<&'s str, ActionSet>,
 }
 
 impl<'s> Subject<'s> {
@@ -86,31 +87,37 @@ impl<'s> Subject<'s> {
             ))
         })?;
 
-        let reach = actions.iter().map(|action| {
-            let keys = row.and_then(|row| key_names_in_policies(state, row, &[action.to_string()]));
-            (*action, keys.map(BTreeSet::from_iter))
-        });
-        Ok(Self {
+        let mut subject = Self {
             account,
             row,
             session: SessionArn::of(name).map(|session| session.name),
-            reach: reach.collect(),
-        })
+            on_any_key: 0,
+            on_named_keys: BTreeMap::new(),
+        };
+        for (position, action) in actions.iter().enumerate() {
+            match row.and_then(|row| key_names_in_policies(state, row, &[action.to_string()])) {
+                None => subject.on_any_key |= 1 << position,
+                Some(keys) => {
+                    for key_id in keys {
+                        *subject.on_named_keys.entry(key_id).or_default() |= 1 << position;
+                    }
+                }
+            }
+        }
+        Ok(subject)
     }
 
     /// Returns the actions that are worth evaluating on a key. For most keys there are none.
-    pub(super) fn actions_on(&self, key: &Key, named: &Named<'_>) -> Vec<Action> {
-        let is_named = named.has_anyone || self.row.is_some_and(|row| named.principals.contains_key(&row.id));
-        if !is_named && !named.accounts.contains(&self.account) {
-            return Vec::new();
+    pub(super) fn actions_on(&self, key: &Key, named: &Named<'_>) -> ActionSet {
+        if named.has_anyone || self.row.is_some_and(|row| named.principals.contains_key(&row.id)) {
+            return ActionSet::MAX;
+        }
+        if !named.accounts.contains(&self.account) {
+            return 0;
         }
 
-        let key_id = key.name.key_id.to_string();
-        self.reach
-            .iter()
-            .filter(|(_, keys)| is_named || keys.as_ref().is_none_or(|keys| keys.contains(key_id.as_str())))
-            .map(|(action, _)| *action)
-            .collect()
+        let on_this_key = self.on_named_keys.get(key.name.key_id.to_string().as_str());
+        self.on_any_key | on_this_key.copied().unwrap_or(0)
     }
 
     pub(super) fn actors(&self, actors: &Actors<'_>) -> Vec<Actor> {
