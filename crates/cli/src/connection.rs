@@ -291,6 +291,15 @@ impl Connection {
         request: Q,
         response_bytes_max: usize,
     ) -> impl Future<Output = Result<Q::Response, Failure>> {
+        self.call_large_as(request, response_bytes_max)
+    }
+
+    /// Like [`Self::call_large`], but decodes the response as `R`, which must have the same field numbers.
+    pub(crate) fn call_large_as<Q: Rpc, R: Message + Default>(
+        &self,
+        request: Q,
+        response_bytes_max: usize,
+    ) -> impl Future<Output = Result<R, Failure>> {
         let method = Method {
             response_bytes_max,
             ..Q::METHOD
@@ -312,7 +321,11 @@ impl Connection {
     }
 
     /// This is compiled for every request type, so it only encodes and decodes.
-    async fn call_method<Q: Rpc>(&self, method: Method, request: Q) -> Result<Q::Response, Failure> {
+    async fn call_method<Q: Rpc, R: Message + Default>(
+        &self,
+        method: Method,
+        request: Q,
+    ) -> Result<R, Failure> {
         let call = EncodedCall::new(method, request.encode_to_vec(), self.request_id());
         drop(request);
         self.send_unary(&call).await

@@ -3,13 +3,14 @@
 
 pub(crate) mod report;
 
+use std::borrow::Cow;
 use std::ffi::OsString;
 use std::io::{self, Write};
 
 use clap::ValueEnum;
-use comfy_table::{Table, presets};
 use kms_text::escape_for_terminal;
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr;
 
 use crate::failure::Failure;
 
@@ -39,6 +40,21 @@ impl Format {
 
 /// A column or line of a table: its heading and the JSON pointer of its value.
 pub(crate) type Column = (&'static str, &'static str);
+
+/// A row of a table or a report. A type of its own is faster than a JSON value, for a report of many rows.
+pub(crate) trait Row {
+    /// The text at a column's pointer, after [`on_one_line`]. Empty if there is none.
+    fn text(&self, pointer: &str) -> Cow<'_, str>;
+}
+
+impl Row for Value {
+    fn text(&self, pointer: &str) -> Cow<'_, str> {
+        let value = self.pointer(pointer);
+        let text = cell(value);
+        let is_absent = text == "-" && value.and_then(Self::as_str) != Some("-");
+        if is_absent { "".into() } else { text.into() }
+    }
+}
 
 /// Prints `value` as JSON, or the text that `table` returns, depending on `format`.
 pub(crate) fn print(format: Format, value: &Value, table: impl FnOnce() -> String) -> Result<(), Failure> {
@@ -75,7 +91,13 @@ pub(crate) fn done(format: Format, sentence: &str) -> Result<(), Failure> {
 
 /// Prints `text` and a line end, with terminal controls escaped.
 pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
-    let text = escape_for_terminal(text);
+    // A long report would spend much of its time on looking for controls character by character.
+    let is_plain = text.split('\n').all(is_printable_ascii);
+    let text = if is_plain {
+        text.into()
+    } else {
+        escape_for_terminal(text)
+    };
     print_bytes(format!("{}\n", text.trim_end_matches('\n')).as_bytes())
 }
 
@@ -103,23 +125,27 @@ pub(crate) fn json_text(value: &Value) -> String {
 
 /// Formats a table with a header and one row for each element of `rows`.
 pub(crate) fn list(rows: &[Value], columns: &[Column]) -> String {
-    let mut table = new_table();
-    table.set_header(columns.iter().map(|(heading, _)| *heading));
+    table_of(rows, columns)
+}
+
+fn table_of(rows: &[impl Row], columns: &[Column]) -> String {
+    let mut cells: Vec<Cow<'_, str>> = columns.iter().map(|(heading, _)| (*heading).into()).collect();
     for row in rows {
-        table.add_row(columns.iter().map(|(_, pointer)| cell(row.pointer(pointer))));
+        let texts = columns.iter().map(|(_, pointer)| row.text(pointer));
+        cells.extend(texts.map(|text| if text.is_empty() { "-".into() } else { text }));
     }
-    text_of(&table)
+    aligned(&cells, columns.len())
 }
 
 /// Formats `record` as a two-column table of labels and values. Lines whose value is missing are omitted.
 pub(crate) fn record(record: &Value, lines: &[Column]) -> String {
-    let mut table = new_table();
+    let mut cells: Vec<Cow<'_, str>> = Vec::new();
     for (heading, pointer) in lines {
         if let Some(value) = record.pointer(pointer) {
-            table.add_row([(*heading).to_owned(), cell(Some(value))]);
+            cells.extend([(*heading).into(), cell(Some(value)).into()]);
         }
     }
-    text_of(&table)
+    aligned(&cells, 2)
 }
 
 /// The text of a value in a table; `-` for an absent or empty one.
@@ -142,24 +168,48 @@ fn cell(value: Option<&Value>) -> String {
     if text.is_empty() {
         "-".to_owned()
     } else {
-        // A cell stays on one line, and is escaped before the table measures its width.
-        escape_for_terminal(&text.replace(char::is_control, " ")).into_owned()
+        on_one_line(text.into()).into_owned()
     }
 }
 
-fn new_table() -> Table {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING);
-    table
+/// Keeps a cell on one line, and escapes it before a table measures its width.
+pub(crate) fn on_one_line(text: Cow<'_, str>) -> Cow<'_, str> {
+    if is_printable_ascii(&text) {
+        return text;
+    }
+    escape_for_terminal(&text.replace(char::is_control, " "))
+        .into_owned()
+        .into()
 }
 
-/// Renders the table without leading and trailing padding.
-fn text_of(table: &Table) -> String {
-    let lines: Vec<String> = table
-        .lines()
-        .map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned())
-        .collect();
-    lines.join("\n")
+fn is_printable_ascii(text: &str) -> bool {
+    // Without an early exit, the compiler tests many bytes at once.
+    text.bytes()
+        .fold(true, |is_so, byte| is_so & matches!(byte, b' '..=b'~'))
+}
+
+/// Arranges cells in lines of `columns` each, with two spaces between the columns.
+fn aligned(cells: &[Cow<'_, str>], columns: usize) -> String {
+    let width_of = |cell: &str| if cell.is_ascii() { cell.len() } else { cell.width() };
+    let mut widths = vec![0; columns];
+    for line in cells.chunks(columns.max(1)) {
+        for (width, cell) in widths.iter_mut().zip(line) {
+            *width = width_of(cell).max(*width);
+        }
+    }
+
+    let mut text = String::new();
+    let spaces = " ".repeat(widths.iter().max().unwrap_or(&0) + 2);
+    for line in cells.chunks(columns.max(1)) {
+        let start = text.len();
+        for (width, cell) in widths.iter().zip(line) {
+            text.extend([cell, &spaces[..width + 2 - width_of(cell)]]);
+        }
+        text.truncate(start + text[start..].trim_end().len());
+        text.push('\n');
+    }
+    text.pop();
+    text
 }
 
 #[cfg(test)]
@@ -176,6 +226,12 @@ mod tests {
         ];
         let table = list(&rows, &[("ALIAS", "/Name"), ("KEY", "/Key/Id")]);
         assert_eq!(table, "ALIAS         KEY\nalias/a       1\nalias/longer  -");
+    }
+
+    #[test]
+    fn list_aligns_by_the_width_on_a_terminal() {
+        let rows = [json!({"A": "鍵", "B": 1}), json!({"A": "é", "B": 2})];
+        assert_eq!(list(&rows, &[("A", "/A"), ("B", "/B")]), "A   B\n鍵  1\né   2");
     }
 
     #[test]

@@ -2,9 +2,10 @@
 //!
 //! Rows are printed as they arrive, so a report of any size needs the memory of one page.
 
+use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::{Column, Format, cell, list, print_bytes, print_stderr, print_text};
+use super::{Column, Format, Row, list, print_bytes, print_stderr, print_text, table_of};
 use crate::failure::Failure;
 
 /// The option that every report has.
@@ -54,7 +55,7 @@ impl<'c> Report<'c> {
     }
 
     /// Prints one page of rows. JSON has all their members, and the other forms only the columns.
-    pub(crate) fn rows(&mut self, rows: &[Value]) -> Result<(), Failure> {
+    pub(crate) fn rows(&mut self, rows: &[impl Row + Serialize]) -> Result<(), Failure> {
         if rows.is_empty() {
             return Ok(());
         }
@@ -62,9 +63,11 @@ impl<'c> Report<'c> {
 
         match self.form {
             // Each page has its own widths, and therefore its own headings.
-            Form::Table => print_text(&list(rows, self.columns)),
+            Form::Table => print_text(&table_of(rows, self.columns)),
             Form::Json => {
-                let lines: Vec<String> = rows.iter().map(Value::to_string).collect();
+                let lines: Result<Vec<String>, _> = rows.iter().map(serde_json::to_string).collect();
+                let lines =
+                    lines.map_err(|error| Failure::local("cannot format the report")(error.into()))?;
                 let start = if is_first {
                     self.json_start()
                 } else {
@@ -75,10 +78,9 @@ impl<'c> Report<'c> {
             Form::Csv => {
                 let mut text = if is_first { self.csv_start() } else { String::new() };
                 for row in rows {
-                    text += &csv_line(
-                        self.columns
-                            .iter()
-                            .map(|(_, pointer)| csv_value(row.pointer(pointer))),
+                    add_csv_line(
+                        &mut text,
+                        self.columns.iter().map(|(_, pointer)| row.text(pointer)),
                     );
                 }
                 print_bytes(text.as_bytes())
@@ -117,41 +119,34 @@ impl<'c> Report<'c> {
 
     /// The byte order mark makes Excel read the file as UTF-8.
     fn csv_start(&self) -> String {
-        let headings = self.columns.iter().map(|(heading, _)| (*heading).to_owned());
-        format!("\u{feff}{}", csv_line(headings))
+        let mut text = "\u{feff}".to_owned();
+        add_csv_line(&mut text, self.columns.iter().map(|(heading, _)| heading));
+        text
     }
 }
 
-/// The text of a table's cell, which has no control characters, but empty where that has a dash.
-fn csv_value(value: Option<&Value>) -> String {
-    let text = cell(value);
-    if text == "-" && value.and_then(Value::as_str) != Some("-") {
-        return String::new();
-    }
-    text
-}
-
-/// Formats a row as in RFC 4180. An apostrophe precedes any text that a spreadsheet could take for a formula, also
+/// Appends a row as in RFC 4180. An apostrophe precedes any text that a spreadsheet could take for a formula, also
 /// after a semicolon, at which some locales split cells.
-fn csv_line(cells: impl Iterator<Item = String>) -> String {
-    let defuse = |part: &str| {
-        let start = part.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '"');
-        let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-        format!(
-            "{}{}",
-            if is_formula { "'" } else { "" },
-            part.replace('"', "\"\"")
-        )
-    };
-    let quoted: Vec<String> = cells
-        .map(|text| format!("\"{}\"", Vec::from_iter(text.split(';').map(defuse)).join(";")))
-        .collect();
-    quoted.join(",") + "\r\n"
+fn add_csv_line(text: &mut String, cells: impl Iterator<Item = impl AsRef<str>>) {
+    for (index, cell) in cells.enumerate() {
+        text.push_str(if index == 0 { "\"" } else { ",\"" });
+        for part in cell.as_ref().split_inclusive(';') {
+            let start = part.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '"');
+            if start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']) {
+                text.push('\'');
+            }
+            for (index, unquoted) in part.split('"').enumerate() {
+                text.extend([if index == 0 { "" } else { "\"\"" }, unquoted]);
+            }
+        }
+        text.push('"');
+    }
+    text.push_str("\r\n");
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{csv_line, csv_value};
+    use super::{Row, add_csv_line};
     use serde_json::json;
 
     #[test]
@@ -163,8 +158,10 @@ mod tests {
             json!(null),
             json!(["a", "b"]),
         ];
+        let mut line = String::new();
+        add_csv_line(&mut line, values.iter().map(|value| value.text("")));
         assert_eq!(
-            csv_line(values.iter().map(|value| csv_value(Some(value)))),
+            line,
             "\"a \"\"b\"\", c\",\"' =1+1\",\"x;'@SUM(A1)\",\"\",\"a, b\"\r\n"
         );
     }

@@ -1,6 +1,7 @@
 //! `kmsctl policy access`: lists who can use a key, or which keys a principal can use, in all sites.
 
 mod merge;
+mod row;
 
 use clap::Args;
 use kms_proto::admin::v1::ListKeyAccessRequest;
@@ -8,6 +9,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use self::merge::Merge;
+use self::row::{EncodedRow, decode};
 use crate::commands::audit::sites::Sites;
 use crate::failure::Failure;
 use crate::output::Column;
@@ -64,13 +66,17 @@ pub(crate) struct Question {
 
 impl Access {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let columns = self.columns();
-        let mut report = Report::new(session.format(), self.report, "Access", &columns)?;
+        let mut report = Report::new(session.format(), self.report, "Access", self.columns().leak())?;
         let sites = Box::pin(Sites::find(session)).await?;
         let mut merge = Merge::start(session, &sites, self.question.request()).await?;
 
-        while let Some(rows) = merge.next_rows(TABLE_ROWS).await {
-            report.rows(&rows)?;
+        // Another thread prints each page while the sites compute the next.
+        let mut next = merge.next_rows(TABLE_ROWS).await;
+        while let Some(rows) = next {
+            let printing = tokio::task::spawn_blocking(move || print(&mut report, &rows).map(|()| report));
+            next = merge.next_rows(TABLE_ROWS).await;
+            let printed = printing.await;
+            report = printed.map_err(|error| Failure::local("cannot print the report")(error.into()))??;
         }
         let more = Map::from_iter([("Sites".to_owned(), merge.complete_sites().into())]);
         report.finish(merge.gaps(), more)
@@ -87,6 +93,11 @@ impl Access {
     }
 }
 
+fn print(report: &mut Report<'_>, rows: &[EncodedRow]) -> Result<(), Failure> {
+    rows.chunks(TABLE_ROWS)
+        .try_for_each(|rows| report.rows(&decode(rows)?))
+}
+
 impl Question {
     /// Returns the report as the console shows it.
     pub(crate) async fn answer(&self, session: &Session) -> Result<Value, Failure> {
@@ -101,7 +112,7 @@ impl Question {
                 "only the first {CONSOLE_ROWS_MAX} rows are included: `kmsctl policy access` lists all"
             ));
         }
-        Ok(json!({ "Access": rows, "Sites": merge.complete_sites(), "Gaps": gaps }))
+        Ok(json!({ "Access": decode(&rows)?, "Sites": merge.complete_sites(), "Gaps": gaps }))
     }
 
     fn request(&self) -> ListKeyAccessRequest {

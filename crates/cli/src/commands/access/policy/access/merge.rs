@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use kms_proto::admin::v1::{KeyAccess, ListKeyAccessRequest, ListKeyAccessResponse};
-use serde_json::{Value, json};
+use kms_proto::admin::v1::ListKeyAccessRequest;
 use tonic::Code;
 
+use super::row::{EncodedRow, Page, position_of};
 use crate::commands::audit::sites::{Sites, reason};
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -35,7 +35,7 @@ pub(super) struct Merge<'s> {
     complete: Vec<String>,
     gaps: Vec<String>,
     /// The rows at each position, with the sites that have listed them.
-    waiting: BTreeMap<String, Vec<(KeyAccess, Vec<String>)>>,
+    waiting: BTreeMap<String, Vec<EncodedRow>>,
 }
 
 impl<'s> Merge<'s> {
@@ -134,14 +134,14 @@ impl<'s> Merge<'s> {
     }
 
     /// Returns at least `wanted` further rows, or else all that remain. `None` if there are none.
-    pub(super) async fn next_rows(&mut self, wanted: usize) -> Option<Vec<Value>> {
+    pub(super) async fn next_rows(&mut self, wanted: usize) -> Option<Vec<EncodedRow>> {
         let mut rows = Vec::new();
         loop {
             let covered = self.covered().map(str::to_owned);
             while let Some(entry) = self.waiting.first_entry()
                 && covered.as_ref().is_none_or(|covered| entry.key() <= covered)
             {
-                rows.extend(entry.remove().into_iter().map(to_json));
+                rows.extend(entry.remove());
             }
             if rows.len() >= wanted || self.reading.is_empty() {
                 return (!rows.is_empty()).then_some(rows);
@@ -193,12 +193,15 @@ impl<'s> Merge<'s> {
         failures
     }
 
-    fn add_page(&mut self, mut site: Site<'s>, page: ListKeyAccessResponse) {
-        for mut row in page.access {
-            let known = self.waiting.entry(std::mem::take(&mut row.position)).or_default();
-            match known.iter_mut().find(|(known, _)| *known == row) {
-                Some((_, sites)) => sites.push(site.name.clone()),
-                None => known.push((row, vec![site.name.clone()])),
+    fn add_page(&mut self, mut site: Site<'s>, page: Page) {
+        for encoded in page.access {
+            let known = self.waiting.entry(position_of(&encoded)).or_default();
+            match known.iter_mut().find(|known| known.encoded == encoded) {
+                Some(known) => known.sites.push(site.name.clone()),
+                None => known.push(EncodedRow {
+                    encoded,
+                    sites: vec![site.name.clone()],
+                }),
             }
         }
 
@@ -217,12 +220,12 @@ impl<'s> Merge<'s> {
 }
 
 impl Site<'_> {
-    async fn next_page(&self, request: &ListKeyAccessRequest) -> Result<ListKeyAccessResponse, Failure> {
+    async fn next_page(&self, request: &ListKeyAccessRequest) -> Result<Page, Failure> {
         let request = ListKeyAccessRequest {
             marker: self.marker.clone(),
             ..request.clone()
         };
-        Box::pin(self.connection.call_large(request, RESPONSE_BYTES_MAX)).await
+        Box::pin(self.connection.call_large_as(request, RESPONSE_BYTES_MAX)).await
     }
 }
 
@@ -242,19 +245,4 @@ fn is_not_found(failure: &Failure) -> bool {
             ..
         }
     )
-}
-
-fn to_json((row, mut sites): (KeyAccess, Vec<String>)) -> Value {
-    sites.sort();
-    json!({
-        "KeyArn": row.key_arn,
-        "Principal": row.principal,
-        "PrincipalType": row.principal_type,
-        "Kinds": row.kinds,
-        "Actions": row.actions,
-        "AllowedBy": row.allowed_by,
-        "GrantId": row.grant_id,
-        "Conditions": row.conditions,
-        "Sites": sites,
-    })
 }
