@@ -25,6 +25,9 @@ const SMOKE_KEYS: u64 = 200;
 /// Each user may decrypt with this many keys of its own, and do everything with one key that all share.
 const KEYS_PER_USER: u64 = 20;
 
+/// This further user may do everything with every key.
+const USER_OF_ALL_KEYS: &str = "key-manager";
+
 const ENCRYPTS_PER_SECOND: f64 = 200.0;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -89,7 +92,7 @@ pub async fn measure(settings: &Settings, out: &mut (impl Write + Send)) -> anyh
     Ok(figures)
 }
 
-fn reports(arns: &[String]) -> [Report; 3] {
+fn reports(arns: &[String]) -> [Report; 4] {
     let keys = arns.len() as u64;
     [
         Report {
@@ -102,6 +105,13 @@ fn reports(arns: &[String]) -> [Report; 3] {
             name: "the keys of a user",
             line: format!("policy access --as arn:aws:iam::{ACCOUNT}:user/user-1"),
             rows_min: KEYS_PER_USER,
+            seconds_max: Some(2.0),
+        },
+        Report {
+            name: "the keys of a user who may use all",
+            line: format!("policy access --as arn:aws:iam::{ACCOUNT}:user/{USER_OF_ALL_KEYS}"),
+            // Decrypt has a condition, and therefore a row of its own.
+            rows_min: 2 * keys,
             seconds_max: Some(2.0),
         },
         Report {
@@ -213,6 +223,16 @@ async fn create_users(cluster: &TestCluster, node: &NodeName, arns: &[String]) -
     iam.call(
         "PutGroupPolicy",
         &[group, ("PolicyName", "shared"), ("PolicyDocument", &shared)],
+    )
+    .await?;
+
+    let manager = ("UserName", USER_OF_ALL_KEYS);
+    let everything = policy(&json!({"Effect": "Allow", "Action": "kms:*", "Resource": "*"}));
+    iam.call("CreateUser", &[manager]).await?;
+    iam.call("CreateAccessKey", &[manager]).await?;
+    iam.call(
+        "PutUserPolicy",
+        &[manager, ("PolicyName", "all"), ("PolicyDocument", &everything)],
     )
     .await?;
 
