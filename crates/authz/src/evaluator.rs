@@ -370,9 +370,6 @@ impl Evaluation<'_> {
         };
 
         let document = self.resource_policy(resource)?;
-        if key.is_some_and(|key| self.needs_unknown_last_use(key)) {
-            return Err(Reason::Policies(kms_policy::Reason::NotAllowed(Layer::Resource)));
-        }
 
         let role = identity.user.filter(|row| row.kind() == IamKind::Role);
         let role_arn = role.map(IamResource::arn).unwrap_or_default();
@@ -468,19 +465,6 @@ impl Evaluation<'_> {
             (None, Some(None)) => Err(Reason::PolicyMissing),
             (None, stored) => Ok(stored.flatten()),
         }
-    }
-
-    /// Whether the policies ask when the key was last used, and this region cannot tell. Only the owner of a
-    /// protected key knows that.
-    fn needs_unknown_last_use(&self, key: &Key) -> bool {
-        let caller = &self.request.context.caller;
-        let ends_use = matches!(
-            self.request.action,
-            Action::Kms(Operation::DisableKey | Operation::ScheduleKeyDeletion)
-        );
-        self.state.is_partner_copy(key)
-            && ends_use
-            && current_policies_read(self.state, caller, key, "kms:trailingdayswithoutkeyusage")
     }
 
     /// Looks for a grant that allows the request, and returns the kind of grantee that it names. `id` is the

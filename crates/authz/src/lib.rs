@@ -58,7 +58,7 @@ pub use identity::key_names_in_policies;
 pub use parameters::{
     ConditionParameter, Parameter, Parameters, condition_parameters, iam_condition_parameter,
 };
-pub use permissions::{Permission, permissions, unmet_conditions};
+pub use permissions::{Permission, depends_on_condition_key, permissions, unmet_conditions};
 pub use policy_check::PolicyChecker;
 pub use request::{Action, Caller, Context, Request, Resource};
 pub use services::ConfiguredServices;

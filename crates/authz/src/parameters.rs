@@ -13,7 +13,7 @@ use std::borrow::Cow;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Parameters {
     values: Vec<(Cow<'static, str>, Parameter)>,
-    /// The latest use of the request's key that a node holds in memory and has not written to the state yet.
+    /// The latest use of the request's key that the state may lack, because a node's memory or another site has it.
     pub unflushed_use: Option<Timestamp>,
 }
 

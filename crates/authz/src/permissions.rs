@@ -109,6 +109,21 @@ fn describe(
     }
 }
 
+/// Whether an allowed request could be denied if a lower-case condition key had another value.
+pub fn depends_on_condition_key(state: &State, request: &Request<'_>, condition_key: &str) -> bool {
+    let premises = Premises {
+        open: Open::Unknown(&|name| name == condition_key),
+        grants: Grants::Stored,
+        ignores_resource_allows: false,
+    };
+    let ways = premises.search(1, |hypothesis| {
+        evaluate_assuming(state, request, Some(hypothesis)).verdict == Verdict::Allow
+    });
+    ways.found
+        .iter()
+        .any(|way| !way.denies.is_empty() || !way.assumed().is_empty())
+}
+
 /// Explains a request that no statement allows, by conditions under which one would. Returns `None` if there are none.
 /// With `names_grants`, a grant's constraint counts as such a condition.
 pub fn unmet_conditions(state: &State, request: &Request<'_>, names_grants: bool) -> Option<String> {

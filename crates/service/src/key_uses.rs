@@ -4,21 +4,23 @@
 //! served are in that site. A site records one use for each key, so the uses of a partner's copy of a multi-Region key
 //! count whether or not it served them for this region.
 
-use crate::stand_in::local_reference;
-use crate::{Call, Service};
+mod condition;
+
+pub use condition::LastUse;
+
+use crate::Service;
 use futures_util::future::join_all;
-use kms_authz::{Parameters, TRAILING_DAYS, has_copy_in, reads_condition_key};
+use kms_authz::has_copy_in;
 use kms_domain::State;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::KeyUsageRow;
-use kms_domain::vocabulary::{KeyReference, RegionName, Timestamp};
-use kms_platform::errors::OperationError;
+use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_replication::{SiteUses, UnflushedUseSource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The longest wait for a member or a partner. The call then proceeds without its uses.
+/// The longest wait for a member or a partner, which then counts as silent.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The same when a partner has asked, which must get the answer within its own wait.
@@ -32,6 +34,8 @@ pub struct FoundUses {
     incomplete: BTreeSet<KeyName>,
     /// A sentence for each site or node that did not report its uses.
     pub gaps: Vec<String>,
+    /// Those sites, each with the node if only that was silent.
+    silent: BTreeSet<(RegionName, Option<u64>)>,
 }
 
 impl FoundUses {
@@ -61,6 +65,7 @@ impl FoundUses {
             self.gaps.push(format!(
                 "{site} did not report its uses of keys, so a last use may be later"
             ));
+            self.silent.insert((site.clone(), None));
             self.incomplete.extend(keys);
             return;
         };
@@ -74,6 +79,7 @@ impl FoundUses {
             self.gaps.push(format!(
                 "node {node} of {site} did not report its latest uses of keys, so a last use may be later"
             ));
+            self.silent.insert((site.clone(), Some(node)));
             self.incomplete.extend(keys);
         }
     }
@@ -103,7 +109,9 @@ impl Service {
     async fn uses_at_partners(&self, keys: &[KeyName], wait: Duration) -> FoundUses {
         let view = self.node.view();
         let state = &view.state;
-        let mut partners = BTreeSet::from_iter(state.without_retired(&self.stand_in.regions));
+        let owners = keys.iter().filter_map(|name| state.key(name)?.owner());
+        let sites = BTreeSet::from_iter(self.stand_in.regions.iter().chain(owners));
+        let mut partners = BTreeSet::from_iter(state.without_retired(sites));
         partners.remove(&self.region);
 
         let questions = partners.iter().map(|partner| async move {
@@ -147,34 +155,6 @@ impl Service {
             .await
             .inspect_err(|error| tracing::warn!(%partner, %error, "cannot read a partner's key uses"))
             .ok()
-    }
-
-    /// Returns the call's parameters, adding the newest use of the key `key_id` that the log lacks, for the condition
-    /// key `kms:TrailingDaysWithoutKeyUsage`.
-    ///
-    /// Nodes and partners are asked only if a policy reads that condition key, so that one that is unreachable does
-    /// not delay disabling other keys.
-    pub async fn with_unflushed_use(&self, call: &Call, key_id: &str) -> Result<Parameters, OperationError> {
-        self.rates.count(call)?;
-        let state = &self.read_view(call.deadline).await?.view.state;
-        let reference = key_id.parse::<KeyReference>().ok();
-        let reference = match &call.context.addressed_region {
-            Some(addressed) => {
-                reference.and_then(|named| local_reference(named, addressed, &self.region).ok())
-            }
-            None => reference,
-        };
-        let key = reference.and_then(|reference| state.resolve(call.account(), &reference).ok());
-
-        let mut parameters = call.parameters.clone();
-        if let Some(key) = key
-            && key.name().account == call.account()
-            && reads_condition_key(state, &call.context.caller, &key.key, TRAILING_DAYS)
-        {
-            let found = self.find_key_uses(&[key.name()], call.deadline).await;
-            parameters.unflushed_use = found.found_at(&key.name());
-        }
-        Ok(parameters)
     }
 }
 

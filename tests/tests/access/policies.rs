@@ -6,7 +6,7 @@ use kms_harness::cluster::{ACCOUNT, Endpoint};
 use kms_harness::faults::{DAY_MS, move_clock};
 use kms_harness::interop::python;
 use kms_harness::programs::run_python;
-use kms_harness::replacement::wait_for_leader;
+use kms_harness::replacement::{remove_node, wait_for_leader};
 use kms_harness::summary::skipped;
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
@@ -132,9 +132,23 @@ async fn trailing_days_count_unflushed_uses_on_other_members() -> anyhow::Result
         assert_eq!(simulated["EvaluationResults"][0]["EvalDecision"], decision);
     }
 
-    // A member that stops flushes its uses, and its absence does not block the call.
+    // A member that stops flushes its uses, but the others cannot tell that from a crash.
     cluster.stop(follower)?;
     assert_eq!(disable_and_delete(&mut kms, &used).await, denied, "a flushed use");
+    assert_eq!(
+        disable_and_delete(&mut kms, &unused).await,
+        ["DependencyTimeoutException"; 2]
+    );
+    let request = DisableKeyRequest {
+        key_id: unused.clone(),
+    };
+    let refusal = kms.disable_key(request).await.unwrap_err();
+    let silent = format!("no answer from node {} of {REGION}.", follower.id);
+    assert!(refusal.message().contains(&silent), "{refusal}");
+    let unguarded = create_key(&mut kms, false).await?;
+    assert_eq!(disable_and_delete(&mut kms, &unguarded).await, ["ok"; 2]);
+
+    remove_node(&cluster, follower).await?;
     assert_eq!(disable_and_delete(&mut kms, &unused).await, ["ok"; 2]);
     cluster.passed();
     Ok(())

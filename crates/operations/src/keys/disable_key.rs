@@ -15,17 +15,22 @@ pub(crate) async fn disable_key(
     call: &Call,
     request: v1::DisableKeyRequest,
 ) -> Result<v1::DisableKeyResponse, OperationError> {
-    let parameters = service.with_unflushed_use(call, &request.key_id).await?;
+    let last_use = service.find_last_use(call, &request.key_id).await?;
     service
         .change(
             call,
             &request,
             |authorizer| {
-                authorizer
-                    .with_parameters(&parameters)
-                    .key("keyId", &request.key_id, KeyForms::IdOrArn)
+                authorizer.with_parameters(&last_use.parameters).key(
+                    "keyId",
+                    &request.key_id,
+                    KeyForms::IdOrArn,
+                )
             },
-            |key| Ok(key.to_change(command(service, key))),
+            |key| {
+                last_use.check_known(call, key)?;
+                Ok(key.to_change(command(service, key)))
+            },
         )
         .await?;
     Ok(v1::DisableKeyResponse {})

@@ -24,20 +24,23 @@ pub(crate) async fn schedule_key_deletion(
             number_within("pendingWindowInDays", days, min, max)?
         }
     };
-    let parameters = service.with_unflushed_use(call, &request.key_id).await?;
+    let last_use = service.find_last_use(call, &request.key_id).await?;
     let changed = service
         .change(
             call,
             &request,
             |authorizer| {
-                authorizer
-                    .with_parameters(&parameters)
-                    .key("keyId", &request.key_id, KeyForms::IdOrArn)
+                authorizer.with_parameters(&last_use.parameters).key(
+                    "keyId",
+                    &request.key_id,
+                    KeyForms::IdOrArn,
+                )
             },
             |key| {
                 // In a fenced region the caller's permission may be out of date, and the deletion could
                 // not be cancelled.
                 key.state().check_fence()?;
+                last_use.check_known(call, key)?;
                 Ok(key.to_change(Command::ScheduleKeyDeletion(ScheduleKeyDeletion {
                     key: key.name(),
                     pending_window_days,

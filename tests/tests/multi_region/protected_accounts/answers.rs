@@ -1,6 +1,6 @@
 //! A site's answers about keys cover its partner too, or name what they lack.
 
-use super::{OWNER, PARTNER, Route, STAND_IN, Sites, disputes, encrypt, on};
+use super::{OWNER, PARTNER, Route, STAND_IN, Sites, WITNESS, disputes, encrypt, on};
 use anyhow::{Context, ensure};
 use kms_harness::aws_client::{AwsClient, signer};
 use kms_harness::calls::{SETTLED, reported};
@@ -49,6 +49,21 @@ impl Sites {
         };
         self.expect(PARTNER, "DescribeKey", on(id), state).await?;
         Ok(id.to_owned())
+    }
+
+    /// Moves the clocks, and waits until these sites also date their calls by them, which can take a moment longer.
+    async fn move_clocks(&self, sites: &[&str], offset_ms: i64) -> anyhow::Result<()> {
+        for site in sites {
+            move_clocks(&self.cluster, site, offset_ms).await?;
+            let client = AwsClient::new(&self.cluster, site, offset_ms)?;
+            until("a signature of the new time to be accepted", SETTLED, || async {
+                let listed = client.kms(&self.caller, "ListKeys", &json!({})).await?;
+                ensure!(listed["Keys"].is_array(), "{listed}");
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     fn inventory(&self) -> anyhow::Result<Value> {
@@ -146,6 +161,16 @@ async fn inventory_continues_over_pages_and_at_another_site() -> anyhow::Result<
     Ok(())
 }
 
+/// Refuses to disable a key that was used in the last day.
+fn guarding_policy() -> String {
+    let policy = json!({"Statement": [
+        {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
+        {"Effect": "Deny", "Principal": "*", "Action": "kms:DisableKey", "Resource": "*",
+         "Condition": {"NumericLessThan": {"kms:TrailingDaysWithoutKeyUsage": "1"}}},
+    ]});
+    policy.to_string()
+}
+
 /// The copies are not linked, so only the owner's is scheduled for deletion, and only the owner can warn of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
@@ -154,20 +179,13 @@ async fn use_at_the_stand_in_guards_a_key_against_deletion() -> anyhow::Result<(
     let key = sites.create_key_with_replica("AWS_KMS").await?;
     let guarded = sites.create_key_with_replica("AWS_KMS").await?;
     let idle = sites.create_key_with_replica("AWS_KMS").await?;
-    let policy = json!({"Statement": [
-        {"Effect": "Allow", "Principal": {"AWS": ACCOUNT}, "Action": "kms:*", "Resource": "*"},
-        {"Effect": "Deny", "Principal": "*", "Action": "kms:DisableKey", "Resource": "*",
-         "Condition": {"NumericLessThan": {"kms:TrailingDaysWithoutKeyUsage": "1"}}},
-    ]});
     for key in [&guarded, &idle] {
-        let request = json!({"KeyId": key, "Policy": policy.to_string()});
+        let request = json!({"KeyId": key, "Policy": guarding_policy()});
         sites.call(OWNER, "PutKeyPolicy", request).await?;
     }
 
     // The creation of a key counts as a use, so the keys must be old.
-    for site in [LOST, SUCCESSOR] {
-        move_clocks(&sites.cluster, site, 3 * DAY_MS).await?;
-    }
+    sites.move_clocks(&[LOST, SUCCESSOR], 3 * DAY_MS).await?;
     sites
         .prints(&format!("-c {LOST} keys disable {idle}"), "")
         .await?;
@@ -177,9 +195,6 @@ async fn use_at_the_stand_in_guards_a_key_against_deletion() -> anyhow::Result<(
         ))?;
     }
 
-    // The condition counts only the uses that a partner reports in time.
-    let last_usage = format!("-c {LOST} keys last-usage {guarded}");
-    sites.prints(&last_usage, "GenerateDataKey").await?;
     let refusal = sites.kmsctl(&format!("-c {LOST} keys disable {guarded}"));
     assert!(format!("{refusal:?}").contains("AccessDenied"), "{refusal:?}");
 
@@ -190,6 +205,68 @@ async fn use_at_the_stand_in_guards_a_key_against_deletion() -> anyhow::Result<(
         &format!("{LOST}:{ACCOUNT}:key/{key}"),
     )
     .await?;
+
+    // Only the partner knows of this use. The guard does not cover the deletion, which therefore needs no answer.
+    sites.kill(SUCCESSOR)?;
+    let owner = AwsClient::new(&sites.cluster, LOST, 3 * DAY_MS)?;
+    let refusal = owner.kms(&sites.caller, "DisableKey", &on(&guarded)).await?;
+    assert_names_silent_site(&refusal, SUCCESSOR);
+    sites.kmsctl(&format!("-c {LOST} keys schedule-deletion {guarded}"))?;
+
+    sites.cluster.passed();
+    Ok(())
+}
+
+fn assert_names_silent_site(refusal: &Value, site: &str) {
+    let is_named = refusal.to_string().contains(&format!("no answer from {site}."));
+    assert!(refusal["__type"] == RETRYABLE && is_named, "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn retired_site_is_named_but_blocks_nothing_for_ever() -> anyhow::Result<()> {
+    let sites = Sites::start("retired_answers").await?;
+    sites.protect(LOST).await?;
+    let request = json!({"Policy": guarding_policy()});
+    let key = sites.create_key_with_copy("alias/guarded", request).await?;
+    sites.move_clocks(&[LOST, SUCCESSOR], 3 * DAY_MS).await?;
+    let disable = async |offset_ms| {
+        let client = AwsClient::new(&sites.cluster, SUCCESSOR, offset_ms)?.signing_for(LOST);
+        client.kms(&sites.caller, "DisableKey", &on(&key)).await
+    };
+
+    // A lost owner may return with a recent use.
+    sites.kill(LOST)?;
+    let promote = format!("-c {SUCCESSOR} disaster promote --lost {LOST} --reason test --yes");
+    sites.prints(&promote, "").await?;
+    assert_names_silent_site(&disable(3 * DAY_MS).await?, LOST);
+
+    // Once it is abandoned, the days count from its loss.
+    for line in [
+        format!("-c {SUCCESSOR} council dismiss {LOST} --reason test --yes"),
+        format!("-c {SUCCESSOR} region unpair {LOST} --yes"),
+        format!("-c {WITNESS} region unpair {LOST} --yes"),
+    ] {
+        sites.prints(&line, "").await?;
+    }
+    assert_eq!(disable(3 * DAY_MS).await?["__type"], "AccessDeniedException");
+    sites.move_clocks(&[SUCCESSOR], 5 * DAY_MS).await?;
+    let disabled = disable(5 * DAY_MS).await?;
+    assert!(disabled["__type"].is_null(), "{disabled}");
+
+    // The reports name the site and succeed, although the default context is still that site's.
+    let inventory = sites.inventory()?;
+    assert_eq!(entry(&inventory, &key)?["LastUse"], "unknown");
+    assert!(inventory["Gaps"].to_string().contains(LOST), "{inventory}");
+    let leaked = sites.caller.access_key_id();
+    let unsearched = format!("the retired site {LOST} was not searched");
+    for command in [
+        "audit search --event DisableKey".to_owned(),
+        format!("access-keys revoke {leaked} --reason test --yes"),
+    ] {
+        let printed = sites.kmsctl(&format!("-c {SUCCESSOR} -o json {command}"))?;
+        assert!(printed.contains(&unsearched), "{command}: {printed}");
+    }
 
     sites.cluster.passed();
     Ok(())

@@ -369,6 +369,33 @@ fn condition_on_trailing_days_can_allow_deletion() {
 }
 
 #[test]
+fn decision_depends_on_trailing_days_only_if_they_could_change_it() {
+    let always = r#"{"Effect":"Allow","Action":"kms:*","Resource":"*"}"#;
+    let statement = |effect: &str, action: &str, more: &str| {
+        format!(
+            r#"{{"Effect":"{effect}","Action":"kms:{action}","Resource":"*",
+                "Condition":{{{more}"NumericLessThan":{{"kms:TrailingDaysWithoutKeyUsage":"5"}}}}}}"#
+        )
+    };
+    let only_rsa = r#""StringEquals":{"kms:KeySpec":"RSA_2048"},"#;
+
+    for (statements, expected) in [
+        (statement("Allow", "*", ""), true),
+        (format!("{},{always}", statement("Deny", "*", "")), true),
+        (format!("{},{always}", statement("Allow", "*", "")), false),
+        (format!("{},{always}", statement("Deny", "DisableKey", "")), false),
+        (format!("{},{always}", statement("Deny", "*", only_rsa)), false),
+    ] {
+        let mut account = Account::new();
+        account.restrict(&statements);
+        let context = context(&account.caller());
+        let request = request(&context, DELETION, vec![account.resource()]);
+        let depends = crate::depends_on_condition_key(account.state(), &request, crate::TRAILING_DAYS);
+        assert_eq!(depends, expected, "{statements}");
+    }
+}
+
+#[test]
 fn encryption_context_keys_come_from_the_request_or_its_grant() {
     let account = Account::new();
     let context = context(&account.caller());

@@ -1,8 +1,8 @@
-//! For the same revision of a protected key, its partner decides as its owner does, or more strictly.
+//! For the same revision of a protected key, its partner decides as its owner does.
 
 use super::{Account, DECRYPT, ENCRYPT};
 use crate::tests::{context, request};
-use crate::{Action, Context, Resource, Verdict, evaluate};
+use crate::{Action, Context, Parameters, Request, Resource, Verdict, evaluate};
 use kms_domain::model::command::SetAlias;
 use kms_domain::model::multi_region::{Link, MultiRegion, Role};
 use kms_domain::model::rows::KeyUsageRow;
@@ -142,19 +142,19 @@ fn compare(of_user: &str, of_key: Option<&str>) {
                     ..context(&account.caller())
                 };
                 let found = state.resolve_for(key.account, &reference, context.addressed_region.as_ref());
-                evaluate(
-                    state,
-                    &request(&context, action, vec![Resource::Key(found.expect("the key"))]),
-                )
-                .verdict
-                    == Verdict::Allow
+
+                // The service asks the owner for the key's last use.
+                let mut parameters = Parameters::default();
+                parameters.unflushed_use = (region != OWNER).then_some(NOW);
+                let request = Request {
+                    parameters: &parameters,
+                    ..request(&context, action, vec![Resource::Key(found.expect("the key"))])
+                };
+                evaluate(state, &request).verdict == Verdict::Allow
             };
             let (expected, at_partner) = (allows(&ordinary, OWNER), allows(&partner, PARTNER));
             assert_eq!(allows(&owner, OWNER), expected, "the conversion changed {action}");
-            assert!(
-                at_partner == expected || (action == DISABLE && !at_partner),
-                "{action}"
-            );
+            assert_eq!(at_partner, expected, "{action}");
         }
     }
 }
