@@ -129,8 +129,21 @@ async fn commands_of_the_guide_run_as_printed() -> anyhow::Result<()> {
         "--out",
         "-",
     ];
-    cluster.kmsctl(&add)?;
-    assert!(refused(&add).contains("shown only once"));
+    let added = cluster.kmsctl(&add)?;
+    assert!(added.contains("RawSecretAccessKey") && !added.contains(secret));
+    assert_eq!(cluster.kmsctl(&add)?, added, "a repeated request");
+
+    // The other credential's secret never takes the place of one that was removed.
+    let added: serde_json::Value = serde_json::from_str(&added)?;
+    let id = added["XksProxyAuthenticationCredential"]["AccessKeyId"].as_str();
+    cluster.kmsctl(&[
+        "xks",
+        "remove-credential",
+        "payments",
+        id.context("no id")?,
+        "--yes",
+    ])?;
+    assert!(refused(&add).contains("has been removed"));
 
     let printed = documented_commands::run(&cluster, GUIDE, "## Revoke access").await?;
     assert!(

@@ -16,9 +16,13 @@ use kms_platform::identity::proxy_store_arn;
 use kms_proto::admin::v1;
 use kms_service::change::AuthorizedChange;
 use kms_xks::proxy::uri_path;
+use sha2::{Digest, Sha256};
 
 /// Replaces `AKIA` in the ids of proxy credentials, so that they are not mistaken for IAM access keys.
 const ACCESS_KEY_PREFIX: &str = "XKSP";
+
+/// Half of the characters that follow the prefix.
+const HALF_ID_CHARS: usize = 8;
 
 impl AdminCall {
     pub(crate) async fn create_proxy_store(
@@ -125,13 +129,13 @@ impl AdminCall {
         Ok(v1::WithdrawKeyResponse { offered_key_arn })
     }
 
-    /// Generates a credential. Its secret appears only in this response.
+    /// Generates a credential. Only the responses to this request ever contain its secret.
     pub(crate) async fn add_proxy_credential(
         &self,
         request: v1::AddProxyCredentialRequest,
     ) -> Result<v1::AddProxyCredentialResponse, OperationError> {
-        let id = AccessKeyId::from_random(self.keyring.random_bytes());
-        let id = id.as_str().replacen("AKIA", ACCESS_KEY_PREFIX, 1);
+        let nonce = half_of_an_id(self.keyring.random_bytes());
+        let id = self.credential_id(&nonce);
         let secret = self.keyring.with_rng(generate_credential_secret)?;
         let decide = |allowed: &Authorized| {
             let store = allowed.state().existing_proxy_store(&request.store)?.name.clone();
@@ -149,19 +153,42 @@ impl AdminCall {
         };
         let changed = self.change(&request, decide).await?;
         let store = changed.state().existing_proxy_store(&request.store)?;
-        if store.credential(&id).is_none() {
+
+        // A client repeats a request whose response was lost. An error would leave a credential whose secret nobody has.
+        let mut newest_first = store.credentials.iter().rev();
+        let Some(added) = newest_first.find(|stored| self.has_added(stored)) else {
             return Err(KmsError::AlreadyExists(format!(
-                "an earlier attempt of this request added a credential to proxy store {}, and its secret is shown \
-                 only once; if you did not receive it, remove the newest credential and add another",
+                "the credential that this request added to proxy store {} has been removed; add another with a new \
+                 request id",
                 store.name
             ))
             .into());
-        }
+        };
+        let credential = self
+            .keyring
+            .unwrap_proxy_credential(changed.state(), store, added)?;
         Ok(v1::AddProxyCredentialResponse {
             uri_path: uri_path(&store.path_prefix),
-            access_key_id: id,
-            secret_access_key: String::from_utf8_lossy(secret.expose()).into_owned(),
+            access_key_id: added.access_key_id.clone(),
+            secret_access_key: credential.secret().to_owned(),
         })
+    }
+
+    /// The stored reply does not name the credential. Its id therefore ends with a digest of the operator and the
+    /// request id, by which a repeated request recognizes it. The random `nonce` keeps every id unique.
+    fn credential_id(&self, nonce: &str) -> String {
+        let request_id = self.call.request_id.as_ref().map_or("", |id| id.as_str());
+        let digest = Sha256::digest(format!("{nonce}\n{}\n{request_id}", self.call.principal()));
+        let tag = half_of_an_id(std::array::from_fn(|index| digest[index]));
+        format!("{ACCESS_KEY_PREFIX}{nonce}{tag}")
+    }
+
+    /// Whether this request, or an earlier attempt of it, has added the credential.
+    fn has_added(&self, credential: &ProxyCredential) -> bool {
+        let id = &credential.access_key_id;
+        id.strip_prefix(ACCESS_KEY_PREFIX)
+            .and_then(|rest| rest.get(..HALF_ID_CHARS))
+            .is_some_and(|nonce| self.credential_id(nonce) == *id)
     }
 
     pub(crate) async fn remove_proxy_credential(
@@ -186,6 +213,12 @@ impl AdminCall {
         let arn = view.state.key_arn(&store.key_name(key_id));
         Ok((key_id, arn.map(|arn| arn.to_string()).unwrap_or_default()))
     }
+}
+
+/// Encodes 40 of these bits in the alphabet of access key ids.
+fn half_of_an_id(bytes: [u8; 10]) -> String {
+    let id = AccessKeyId::from_random(bytes);
+    id.as_str().chars().rev().take(HALF_ID_CHARS).collect()
 }
 
 /// Resolves a reference in the store's account. A plain id need not exist, because an offer can outlive its key.
