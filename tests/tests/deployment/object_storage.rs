@@ -3,6 +3,7 @@
 mod backups;
 mod minio;
 mod policy;
+mod sse_kms;
 mod store;
 
 use kms_harness::documented_commands::fenced_blocks;
