@@ -1,7 +1,5 @@
 //! The options and configuration of one kmsctl invocation, from which commands create their connections.
 
-pub(crate) mod cluster_sites;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

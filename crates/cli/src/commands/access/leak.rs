@@ -89,7 +89,7 @@ impl Revoke {
             .filter(|each| each.id != *id && each.may_work());
         match working.count() {
             _ if self.dry_run => Ok(()),
-            0 if trace.gaps.is_empty() => Ok(()),
+            0 if trace.is_complete() => Ok(()),
             0 => Err(Failure::PartlyDone(format!(
                 "{id} is blocked, but the result is incomplete. If a site is down, repeat the command when it responds"
             ))),

@@ -73,9 +73,7 @@ impl<'s> MergedSearch<'s> {
             on_slow_archive: None,
         };
 
-        search.gaps.extend(sites.retired.iter().map(|name| {
-            format!("the retired site {name} was not searched: read its archive with `kmsctl audit search --archive`")
-        }));
+        search.gaps.extend(sites.retired_gaps());
 
         let selected = sites.selected();
         // A witness serves no other region, and has neither keys nor access keys.

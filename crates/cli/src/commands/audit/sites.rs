@@ -33,7 +33,7 @@ pub(crate) struct Sites {
     selected: Site,
     peers: Vec<Site>,
     /// The former peers that were retired or dismissed. Only their archives remain.
-    pub(super) retired: Vec<String>,
+    retired: Vec<String>,
 }
 
 impl Sites {
@@ -66,15 +66,11 @@ impl Sites {
         let queries = peers
             .filter(|peer| peer.region != sites.selected.name)
             .map(|peer| Box::pin(Site::query(session, &known.cluster, &peer.region, peer.witness)));
-        let losses = Box::pin(first.connection.call(GetLossesRequest {}));
-        let (peers, losses) = tokio::join!(join_all(queries), losses);
+        let (peers, mut lost) = tokio::join!(join_all(queries), first.lost_regions());
 
         sites.peers.extend(peers);
-        let lost = losses.into_iter().flat_map(|losses| losses.regions);
-        sites.retired = lost
-            .map(|lost| lost.region)
-            .filter(|region| sites.all().all(|site| site.name != *region))
-            .collect();
+        lost.retain(|region| sites.all().all(|site| site.name != *region));
+        sites.retired = lost;
         Ok(sites)
     }
 
@@ -86,7 +82,7 @@ impl Sites {
         }
     }
 
-    /// Looks for a region that is paired with the selected one, which cannot be asked because of `problem`.
+    /// Looks for a region that is or was paired with the selected one, which cannot be asked because of `problem`.
     async fn through_peer(session: &Session, problem: String) -> Option<Self> {
         let (selected, context) = session.context().ok()?;
         let region = context.region.as_deref().unwrap_or(selected);
@@ -99,11 +95,13 @@ impl Sites {
             let Ok(nodes) = Nodes::query(|timeout| session.admin_of(name, timeout)).await else {
                 continue;
             };
-            let mut peers = nodes.status.health.iter().flat_map(|health| &health.peers);
-            if let Some(peer) = peers.find(|peer| peer.region == region) {
+            let is_witness = (nodes.status.health.iter().flat_map(|health| &health.peers))
+                .find(|peer| peer.region == region)
+                .map(|peer| peer.witness);
+            if is_witness.is_some() || nodes.lost_regions().await.iter().any(|lost| lost == region) {
                 let selected = Site {
                     name: region.to_owned(),
-                    is_witness: peer.witness,
+                    is_witness: is_witness.unwrap_or(false),
                     nodes: Err(problem),
                 };
                 let peers = vec![Site::responding(nodes)];
@@ -117,7 +115,14 @@ impl Sites {
         None
     }
 
-    pub(super) fn selected(&self) -> &Site {
+    /// Returns a sentence for each retired site, whose records no search covers.
+    pub(crate) fn retired_gaps(&self) -> impl Iterator<Item = String> {
+        self.retired.iter().map(|name| {
+            format!("the retired site {name} was not searched: read its archive with `kmsctl audit search --archive`")
+        })
+    }
+
+    pub(crate) fn selected(&self) -> &Site {
         &self.selected
     }
 
@@ -188,6 +193,13 @@ impl Nodes {
             })
             .find(Self::has_region);
         Ok(member.unwrap_or(first))
+    }
+
+    /// The regions that were ever declared lost. Empty if the site does not say.
+    async fn lost_regions(&self) -> Vec<String> {
+        let losses = Box::pin(self.connection.call(GetLossesRequest {})).await;
+        let lost = losses.into_iter().flat_map(|losses| losses.regions);
+        lost.map(|lost| lost.region).collect()
     }
 
     fn has_region(&self) -> bool {

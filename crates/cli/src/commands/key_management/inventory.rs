@@ -8,13 +8,14 @@ use kms_proto::admin::v1::{InventoryKey, ListKeyInventoryRequest, ListKeyInvento
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::commands::audit::sites::Sites;
+use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::json;
 use crate::output::Column;
 use crate::output::report::{Report, ReportArgs};
 use crate::session::Session;
-use crate::session::cluster_sites::ClusterSite;
 
 /// The time limit of one page, for which a node may wait for its members and its partners.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -73,7 +74,8 @@ pub(crate) struct Inventory {
 
 /// A listing in progress.
 struct Listing<'a> {
-    sites: Vec<ClusterSite>,
+    /// The name of each site that responds, and a connection to it.
+    sites: Vec<(&'a str, &'a Connection)>,
     account: Option<String>,
     report: Report<'a>,
     gaps: BTreeSet<String>,
@@ -84,20 +86,23 @@ struct Listing<'a> {
 impl Inventory {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let columns = if self.report.csv { CSV } else { TABLE };
+        let report = Report::new(session.format(), self.report, "Keys", columns)?;
+        let sites = Box::pin(Sites::find(session)).await?;
         let mut listing = Listing {
-            report: Report::new(session.format(), self.report, "Keys", columns)?,
-            sites: session.cluster_sites(TIMEOUT)?,
+            report,
+            sites: sites
+                .responding()
+                .map(|(site, nodes)| (site.name.as_str(), &nodes.connection))
+                .collect(),
             account: self.account.clone(),
             gaps: BTreeSet::new(),
             regions: BTreeSet::new(),
         };
 
-        match listing.sites.first() {
-            Some(selected) if session.selects_context_or_node() => {
-                let region = selected.name.clone();
-                listing.list_region(&region).await?;
-            }
-            _ => listing.list_cluster().await?,
+        if session.selects_context_or_node() {
+            listing.list_region(&sites.selected().name).await?;
+        } else {
+            listing.list_cluster().await?;
         }
         listing.report.finish(&Vec::from_iter(listing.gaps), Map::new())
     }
@@ -129,7 +134,7 @@ impl Listing<'_> {
     }
 
     async fn list_region(&mut self, region: &str) -> Result<(), Failure> {
-        self.sites.sort_by_key(|site| site.name != region);
+        self.sites.sort_by_key(|(name, _)| *name != region);
 
         let mut marker = None;
         loop {
@@ -154,8 +159,8 @@ impl Listing<'_> {
     /// that a site which is down delays only one page.
     async fn fetch(&mut self, request: ListKeyInventoryRequest) -> Result<ListKeyInventoryResponse, Failure> {
         let mut first_failure = None;
-        for (index, site) in self.sites.iter().enumerate() {
-            match site.connection.call(request.clone()).await {
+        for (index, (_, connection)) in self.sites.iter().enumerate() {
+            match connection.call(request.clone()).await {
                 Ok(page) => {
                     self.sites[..=index].rotate_right(1);
                     self.regions.extend(page.regions.iter().cloned());

@@ -41,6 +41,8 @@ const CLOCK_SKEW_MS: u64 = 300_000;
 pub(super) struct Trace {
     found: BTreeMap<(Kind, String), Descendant>,
     pub(super) gaps: BTreeSet<String>,
+    /// The gaps that retired sites leave, which no repetition can close.
+    lasting_gaps: BTreeSet<String>,
     /// The descendants whose records have not been searched yet.
     pending: VecDeque<(Kind, String)>,
     row_counts: BTreeMap<Kind, usize>,
@@ -48,7 +50,10 @@ pub(super) struct Trace {
 
 impl Trace {
     pub(super) async fn follow(sites: &Sites, leak: &Leak<'_>) -> Result<Self, Failure> {
-        let mut trace = Self::default();
+        let mut trace = Self {
+            lasting_gaps: sites.retired_gaps().collect(),
+            ..Self::default()
+        };
         let known = Box::pin(KnownKeys::fetch(sites, &mut trace.gaps)).await;
         let since_ms = leak.since.map_or(0, ms_of);
         trace.add(Kind::AccessKey, leak.id);
@@ -78,6 +83,11 @@ impl Trace {
             ));
         }
         Ok(trace)
+    }
+
+    /// Whether nothing is missing but the archives of retired sites.
+    pub(super) fn is_complete(&self) -> bool {
+        self.gaps.is_subset(&self.lasting_gaps)
     }
 
     pub(super) fn descendants(&self) -> impl Iterator<Item = &Descendant> {
