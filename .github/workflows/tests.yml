@@ -26,7 +26,7 @@ jobs:
     env:
       CONCORD_RELEASED_PROGRAMS: ${{ github.workspace }}/target/released-programs
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
           # The long tier installs from this repository with `cargo install --git`.
