@@ -1,5 +1,6 @@
 //! Checks of the repository itself. These tests start no cluster.
 
+mod build_paths;
 mod configuration;
 mod documents;
 mod entropy;
