@@ -23,7 +23,8 @@ jobs:
     steps:
       - name: Download the release
         run: |
-          gh release download "$TAG" --pattern '*-image.tar' --pattern '*.tgz' --pattern SHA256SUMS
+          gh release download "$TAG" --pattern '*-image.tar' --pattern '*.tgz' --pattern 'SHA256SUMS*'
+          [ -f SHA256SUMS.sigstore.json ] || { echo "The release has no signature." >&2 && exit 1; }
           sha256sum --check --ignore-missing SHA256SUMS
       - name: Sign in to the registry
         run: |

@@ -6,6 +6,7 @@ mod image;
 mod installed;
 mod machine;
 mod release;
+mod signature;
 
 use crate::operating::setup::first_region;
 use anyhow::Context;
