@@ -4,6 +4,7 @@
 mod access;
 mod grants;
 mod kmip;
+mod scripts;
 mod stand_in;
 
 use access::Access;
