@@ -52,7 +52,7 @@ pub use unsealing::SealedCalls;
 use checkpoints::Heads;
 use kms_keyring::Keyring;
 use kms_platform::clock::Clock;
-use kms_platform::config::{Config, Mode};
+use kms_platform::config::Config;
 use kms_platform::tls::NodeDialler;
 use kms_raft::{MemberStatus, Node};
 use kms_storage::{DataFolder, DiskMonitor, DiskSpace, ReservedSpace, Writable};
@@ -89,9 +89,6 @@ pub struct Audit {
     region: String,
     heads: Mutex<Heads>,
     peers: Peers,
-    /// Calls with this request id are not recorded, so that benchmarks can measure the cost of auditing. It
-    /// is set only with the `unrecorded` feature and in development mode.
-    unrecorded: Option<String>,
 }
 
 impl Audit {
@@ -123,9 +120,6 @@ impl Audit {
             region: config.region.to_string(),
             heads: Mutex::default(),
             peers: Peers::new(dialler),
-            unrecorded: (cfg!(feature = "unrecorded") && config.mode == Mode::Development)
-                .then(|| std::env::var("CONCORD_UNRECORDED_REQUEST_ID").ok())
-                .flatten(),
         }
     }
 

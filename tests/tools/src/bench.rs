@@ -5,7 +5,6 @@
 //! not.
 
 pub mod against;
-pub mod audit;
 pub mod backup;
 pub mod ceilings;
 pub mod connections;
@@ -34,6 +33,7 @@ pub mod rotation;
 pub mod run;
 pub mod runs;
 pub mod scale;
+pub mod search;
 mod sites;
 mod sizes;
 pub mod sizing;
@@ -41,7 +41,6 @@ mod stalls;
 pub mod steady;
 pub mod storm;
 pub mod tenants;
-pub mod threads;
 pub mod timing;
 pub mod usage;
 pub mod vault;

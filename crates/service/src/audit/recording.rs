@@ -64,8 +64,7 @@ impl Audit {
         request: Option<&(dyn AuditPayload + Sync)>,
     ) -> Result<Option<Recording<'a, A>>, OperationError> {
         let action: Action = call.action.into();
-        let id = call.request_id.as_ref().map(RequestId::as_str);
-        if action == UNRECORDED || id.is_some_and(|id| Some(id) == self.unrecorded.as_deref()) {
+        if action == UNRECORDED {
             return Ok(None);
         }
         self.check_writable(&call.context.caller, action, call.action.is_change())?;

@@ -5,7 +5,6 @@ use kms_harness::wait::until;
 use nix::time::{ClockId, clock_getcpuclockid};
 use nix::unistd::Pid;
 use std::fs::read_to_string;
-use std::path::Path;
 use std::time::Duration;
 
 /// The unit of the times in `/proc` (USER_HZ).
@@ -83,24 +82,6 @@ pub fn context_switches(pid: u32) -> anyhow::Result<u64> {
         }
     }
     Ok(switches)
-}
-
-/// Returns the name of each running thread of a process and its processor time in seconds.
-///
-/// # Errors
-/// Fails if the process does not exist.
-pub fn thread_seconds(pid: u32) -> anyhow::Result<Vec<(String, f64)>> {
-    let read = |folder: &Path| {
-        let statistics = read_to_string(folder.join("schedstat")).ok()?;
-        let nanoseconds: f64 = statistics.split(' ').next()?.parse().ok()?;
-        Some((
-            read_to_string(folder.join("comm")).ok()?.trim_end().to_owned(),
-            nanoseconds / 1e9,
-        ))
-    };
-    // A thread may exit after it was listed.
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
-    Ok(threads.filter_map(|thread| read(&thread.path())).collect())
 }
 
 /// Returns the bytes that a process has caused to be written to disks.

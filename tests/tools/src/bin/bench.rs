@@ -16,9 +16,9 @@ use kms_test_tools::bench::run::{Settings, report, run};
 use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
-    against, audit, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip,
-    lifecycle, partitions, pkcs11, profile, protection, readiness, recovery, reports, rotation, runs, sizing,
-    steady, tenants, threads, timing, vault,
+    against, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip, lifecycle,
+    partitions, pkcs11, profile, protection, readiness, recovery, reports, rotation, runs, search, sizing,
+    steady, tenants, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -103,8 +103,6 @@ enum Part {
     Readiness,
     /// Time the auditors' reports with 5,000 users and 100,000 keys, and measure Encrypt beside each.
     Reports,
-    /// Measure each thread's share of a saturating Encrypt load, and the ceilings that the audit trail's threads imply.
-    Threads,
     /// Compare the rates of Encrypt and CreateKey with those of another server, built with the same profile.
     Against {
         /// The other `kmsd`.
@@ -118,8 +116,6 @@ enum Part {
     },
     /// Time the creation, restart, new node, backup, rehearsal, failover and failback of `--keys` protected keys.
     Lifecycle(lifecycle::Options),
-    /// Measure the cost of the audit record for Encrypt.
-    Audit,
     /// Measure the cost and the lag of continuous backup, and a replay of ten log entries for each of `--keys`.
     Backup,
     /// Measure what rehearsals of a restore cost Encrypt with `--keys`, and the S3 traffic of an idle day.
@@ -374,17 +370,11 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
     let (regions, nodes) = match arguments.part {
         Some(Part::Protection | Part::Grants) => (&REGIONS[..2], 1),
         Some(Part::Drain) => (&THREE_REGIONS[..], 1),
-        Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Threads | Part::Vault) => {
-            (&REGIONS[..1], 3)
-        }
+        Some(Part::Hsm | Part::Isolation | Part::Rotation | Part::Vault) => (&REGIONS[..1], 3),
         _ => (&REGIONS[..], 3),
     };
     let http_tls = !matches!(arguments.part, Some(Part::Isolation | Part::Vault));
-    let mut cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = http_tls).await?;
-    let (name, id) = audit::UNRECORDED;
-    for node in cluster.nodes() {
-        cluster.set_environment(&node, vec![(name.to_owned(), id.to_owned())]);
-    }
+    let cluster = TestCluster::make("bench", regions, nodes, |plan| plan.http_tls = http_tls).await?;
     if let Some(Part::Protection | Part::Grants) = arguments.part {
         kms_harness::failover::pair_as_stand_ins(&cluster)?;
     }
@@ -409,8 +399,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
             Some(Part::Vault) => {
                 return Box::pin(vault::compare(&cluster, &leader, settings, &mut out)).await;
             }
-            Some(Part::Audit) => audit::cost(&cluster, &leader, settings).await?,
-            Some(Part::Search { records }) => audit::long_trail(&cluster, &leader, records).await?,
+            Some(Part::Search { records }) => search::long_trail(&cluster, &leader, records).await?,
             Some(Part::Decisions) => decisions::decisions(&cluster, &leader, settings).await?,
             Some(Part::Hsm) => {
                 let tokens = tokens.as_ref().context("there are no tokens")?;
@@ -420,7 +409,6 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
             Some(Part::Protection) => protection::measure(&cluster, &leader, settings).await?,
             Some(Part::Grants) => grants::measure(&cluster, &leader, settings).await?,
             Some(Part::Rotation) => rotation::measure(&cluster, &leader, settings).await?,
-            Some(Part::Threads) => threads::measure(&cluster, &leader, settings).await?,
             Some(Part::Drain) => {
                 cluster.bring_up().await?;
                 drain::drain(&cluster, arguments.keys, settings.rest).await?

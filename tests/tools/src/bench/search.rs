@@ -1,30 +1,18 @@
-//! Measures the cost of auditing a request, and the time to search a long audit trail.
+//! Measures the time to search a long audit trail.
 
-use crate::bench::ceilings::raw_appends;
-use crate::bench::operations::{Connections, Fixture};
+use crate::bench::operations::Fixture;
 use crate::bench::report::{Figure, Threshold, median};
-use crate::bench::run::Settings;
 use crate::bench::scale::{folder_bytes, mib};
 use anyhow::Context;
-use kms_harness::cluster::{ACCOUNT, Cluster, Endpoint};
-use kms_harness::load::closed_loop;
+use kms_harness::cluster::{ACCOUNT, Cluster};
 use kms_harness::memory::memory;
 use kms_harness::names::NodeName;
 use kms_harness::wait::until;
-use kms_proto::kms::v1::EncryptRequest;
 use kms_trail::{Entry, Event, Options, PlainDisk, Record, Trail};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
-use tonic::metadata::MetadataValue;
 use uuid::Uuid;
-
-/// An environment variable and its value. A node built with the `unrecorded` feature writes no audit record
-/// for requests with this request id.
-pub const UNRECORDED: (&str, &str) = ("CONCORD_UNRECORDED_REQUEST_ID", "unrecorded");
-
-/// Enough callers to keep the processors busy while the disk syncs.
-const SATURATING_CALLERS: usize = 256;
 
 /// The numbers of users and keys in the generated trail. Records cycle through both, so that each user and
 /// key appears in every part of the trail.
@@ -32,65 +20,6 @@ const USERS: u64 = 100;
 const KEYS: u64 = 101;
 
 const MONTH_MS: u64 = 30 * 86_400_000;
-
-/// Measures Encrypt on one node, alternately with and without audit records.
-///
-/// # Errors
-/// Fails if a request fails or the node was built without the `unrecorded` feature.
-pub async fn cost(cluster: &Cluster, node: &NodeName, settings: &Settings) -> anyhow::Result<Vec<Figure>> {
-    let connections = Connections::open(cluster, &cluster.address(node, Endpoint::Client))?;
-    let fixture = Arc::new(Fixture::make(&mut cluster.kms(node)?).await?);
-    let load = async |id: &'static str, callers, duration| {
-        let (connections, fixture) = (connections.clone(), Arc::clone(&fixture));
-        let measured = closed_loop(callers, duration, move |caller, _| {
-            let mut request = tonic::Request::new(EncryptRequest {
-                key_id: fixture.key_id.clone(),
-                plaintext: fixture.plaintext.clone(),
-                ..Default::default()
-            });
-            request
-                .metadata_mut()
-                .insert("amz-sdk-invocation-id", MetadataValue::from_static(id));
-            let mut kms = connections.client(caller);
-            async move {
-                kms.encrypt(request)
-                    .await
-                    .map(drop)
-                    .map_err(|status| status.to_string())
-            }
-        });
-        measured.await?.without_failures()
-    };
-    let (with, without) = ("on-record", UNRECORDED.1);
-    load(without, SATURATING_CALLERS, settings.load / 4).await?;
-    let newest = search(cluster, node, &["--event", "Encrypt", "--limit", "1"])?;
-    anyhow::ensure!(
-        !newest.contains(without),
-        "kmsd is built without the feature `unrecorded`"
-    );
-    let (mut rates, mut ratios, mut delays, mut syncs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..settings.repetitions {
-        let ceiling = load(without, SATURATING_CALLERS, settings.load)
-            .await?
-            .per_second();
-        let rate = load(with, SATURATING_CALLERS, settings.load).await?.per_second();
-        rates.push(rate);
-        ratios.push(rate / ceiling);
-        let delay = load(with, 1, settings.load / 4).await?.median_us()
-            - load(without, 1, settings.load / 4).await?.median_us();
-        let sync = tokio::task::block_in_place(|| raw_appends(cluster.folder(), 1, settings.load / 4))?;
-        delays.push(delay);
-        syncs.push(delay / sync.sync_us.value_at_quantile(0.5).max(1) as f64);
-    }
-    Ok(vec![
-        Figure::plain("Encrypt at saturation, audited", median(&rates), "1/s")
-            .by("without audit records", median(&ratios))
-            .ratio_must_be(Threshold::AtLeast(0.85)),
-        Figure::plain("median latency added by the audit record", median(&delays), "us")
-            .by("fdatasync", median(&syncs))
-            .ratio_must_be(Threshold::Below(2.0)),
-    ])
-}
 
 fn search(cluster: &Cluster, node: &NodeName, wanted: &[&str]) -> anyhow::Result<String> {
     let command = [&["--context", &node.region, "audit", "search", "--lines"], wanted].concat();
