@@ -73,13 +73,14 @@ impl Target {
     }
 }
 
-/// An unsigned AWS JSON request and the credentials to sign it with.
+/// An unsigned request to KMS or STS, and the credentials to sign it with.
 #[derive(Clone)]
 pub struct Call {
     host: String,
     region: String,
     identity: Identity,
-    operation: &'static str,
+    /// The KMS operation, or `None` if the body is a form for STS.
+    operation: Option<&'static str>,
     body: Bytes,
 }
 
@@ -140,11 +141,19 @@ impl Call {
         body: impl Into<Bytes>,
     ) -> Self {
         Self {
+            operation: Some(operation),
+            ..Self::to_sts(port, region, caller, body)
+        }
+    }
+
+    /// Creates a request for the STS operation that `form` names.
+    pub fn to_sts(port: u16, region: &str, caller: Credentials, form: impl Into<Bytes>) -> Self {
+        Self {
             host: format!("{SERVER_NAME}:{port}"),
             region: region.to_owned(),
             identity: caller.into(),
-            operation,
-            body: body.into(),
+            operation: None,
+            body: form.into(),
         }
     }
 
@@ -154,15 +163,25 @@ impl Call {
     /// Fails if the request cannot be built or signed.
     pub fn sign(&self) -> anyhow::Result<Signed> {
         let uri = format!("https://{}/", self.host);
-        let mut request = Request::post(&uri)
-            .header("host", &self.host)
-            .header("content-type", "application/x-amz-json-1.1")
-            .header("x-amz-target", format!("TrentService.{}", self.operation))
-            .body(())?;
+        let request = Request::post(&uri).header("host", &self.host);
+        let (service, request) = match self.operation {
+            Some(operation) => (
+                "kms",
+                request
+                    .header("content-type", "application/x-amz-json-1.1")
+                    .header("x-amz-target", format!("TrentService.{operation}")),
+            ),
+            None => (
+                "sts",
+                request.header("content-type", "application/x-www-form-urlencoded"),
+            ),
+        };
+        let mut request = request.body(())?;
+
         let parameters = SigningParams::builder()
             .identity(&self.identity)
             .region(&self.region)
-            .name("kms")
+            .name(service)
             .time(SystemTime::now())
             .settings(SigningSettings::default())
             .build()?

@@ -1,5 +1,8 @@
 //! Measures what a protected account costs. Both regions run on this machine, and share its processors.
 
+mod changes;
+mod sessions;
+
 use crate::bench::operations::{CALLERS, Connections, Fixture, Operation};
 use crate::bench::report::{Figure, Threshold, median};
 use crate::bench::run::Settings;
@@ -66,8 +69,11 @@ pub async fn measure(
             ));
         }
     }
+
+    figures.extend(Box::pin(changes::measure(cluster, [leader, &partner], settings)).await?);
+
     for (name, operation, pairs) in [
-        ("Encrypt", Operation::Encrypt, 5 * settings.repetitions),
+        ("Encrypt", Operation::Encrypt, 2 * settings.repetitions),
         ("CreateKey", Operation::CreateKey, settings.repetitions),
     ] {
         let (mut rates, mut ratios) = (Vec::new(), Vec::new());
@@ -95,6 +101,8 @@ pub async fn measure(
             _ => figure,
         });
     }
+
+    figures.extend(Box::pin(sessions::measure(cluster, leader, &loads[0].1.key_id, settings)).await?);
     Ok(figures)
 }
 

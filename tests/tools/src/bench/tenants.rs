@@ -68,7 +68,7 @@ fn role_name(number: usize) -> String {
     format!("application-{}", number % ROLES)
 }
 
-fn role_arn(number: usize) -> String {
+pub(super) fn role_arn(number: usize) -> String {
     format!("arn:aws:iam::{ACCOUNT}:role/{}", role_name(number))
 }
 

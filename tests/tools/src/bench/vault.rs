@@ -46,7 +46,7 @@ const CASES: [Case; 6] = [
     Case::new("Encrypt 1 KiB", Work::Encrypt, CALLERS, 12.0),
     Case::new("Decrypt 1 KiB", Work::Decrypt, CALLERS, 12.0),
     Case::new("GenerateDataKey", Work::GenerateDataKey, CALLERS, 12.0),
-    Case::new("Encrypt 1 KiB, one caller", Work::Encrypt, 1, 2.0),
+    Case::new("Encrypt 1 KiB, one caller", Work::Encrypt, 1, 2.5),
     Case::new(
         "Encrypt 32 bytes in batches of 100",
         Work::BatchEncrypt,

@@ -16,9 +16,9 @@ use kms_test_tools::bench::run::{Settings, report, run};
 use kms_test_tools::bench::usage::MachineTime;
 use kms_test_tools::bench::vault::chart::Results;
 use kms_test_tools::bench::{
-    against, backup, connections, decisions, drain, grants, growth, hsm, http, isolation, kmip, lifecycle,
-    partitions, pkcs11, profile, protection, readiness, recovery, reports, rotation, runs, search, sizing,
-    steady, tenants, timing, vault,
+    against, backup, connections, decisions, drain, grants, growth, hsm, http, idle, isolation, kmip,
+    lifecycle, partitions, pkcs11, profile, protection, readiness, recovery, reports, rotation, runs, search,
+    sizing, steady, tenants, timing, vault,
 };
 use std::io::Write;
 use std::net::SocketAddr;
@@ -99,6 +99,8 @@ enum Part {
     Sizing,
     /// Compare listings, status and idleness with 30,000 keys and with 3,000, and measure Encrypt beside each listing.
     Growth,
+    /// Compare what an idle node with `--keys` keys writes with what one with a tenth of them does. Needs root.
+    Idle,
     /// Compare `kmsctl disaster readiness` for 10,000 keys and 1,000 roles with that for a tenth of both.
     Readiness,
     /// Time the auditors' reports with 5,000 users and 100,000 keys, and measure Encrypt beside each.
@@ -110,7 +112,7 @@ enum Part {
     },
     /// Compare the processor time of GenerateDataKey for 2,000 sessions and `--keys` keys with that for one key.
     Tenants {
-        /// The `kmsd` of release 0.5.0, with which to compare the rate for one key.
+        /// Another `kmsd`, with which to compare the rate for one key.
         #[arg(long, value_name = "KMSD")]
         against: Option<PathBuf>,
     },
@@ -142,7 +144,7 @@ enum Part {
     Pkcs11,
     /// Measure Encrypt while a region with `--keys` keys rotates its wrapping key and its root key.
     Rotation,
-    /// Convert `--keys` keys of a protected account, and compare Encrypt and CreateKey with an unprotected one.
+    /// Convert `--keys` keys of a protected account, compare its calls with an unprotected one's, and measure AssumeRole.
     Protection,
     /// Compare the cost of changes and filtered listings with few and with many grants or cached keys.
     Grants,
@@ -334,6 +336,7 @@ async fn run_once(arguments: &Arguments, settings: &Settings) -> anyhow::Result<
             figures => figures,
         },
         Some(Part::Growth) => Some(Box::pin(growth::measure(settings, &mut out)).await?),
+        Some(Part::Idle) => Some(Box::pin(idle::measure(settings)).await?),
         Some(Part::Readiness) => Some(Box::pin(readiness::measure(settings)).await?),
         Some(Part::Reports) => Some(Box::pin(reports::measure(settings, &mut out)).await?),
         Some(Part::Against { kmsd }) => Some(Box::pin(against::measure(kmsd, settings)).await?),

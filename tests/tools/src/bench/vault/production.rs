@@ -22,7 +22,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-const CASE: Case = Case::new("GenerateDataKey for tenants", Work::GenerateDataKey, CALLERS, 1.0);
+const CASE: Case = Case::new(
+    "GenerateDataKey for tenants",
+    Work::GenerateDataKey,
+    CALLERS,
+    12.0,
+);
 
 /// Starts both services, gives them the same numbers of keys and callers, and measures GenerateDataKey.
 ///
