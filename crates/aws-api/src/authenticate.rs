@@ -30,7 +30,7 @@ pub struct Authenticator {
     clock: Clock,
     region: RegionName,
     signing_keys: SigningKeys,
-    sessions: SessionCache,
+    sessions: Arc<SessionCache<SigningKey>>,
 }
 
 /// The access key that a request names, before the signature has been verified.
@@ -62,7 +62,7 @@ impl Authenticator {
             keyring,
             clock,
             signing_keys: SigningKeys::new(region.clone()),
-            sessions: SessionCache::default(),
+            sessions: Arc::default(),
             region,
         }
     }
@@ -74,7 +74,7 @@ impl Authenticator {
             keyring: Arc::clone(&self.keyring),
             clock: self.clock.clone(),
             signing_keys: SigningKeys::new(region.clone()),
-            sessions: self.sessions.clone(),
+            sessions: Arc::clone(&self.sessions),
             region,
         }
     }
@@ -111,17 +111,21 @@ impl Authenticator {
         if let Some(token) = &auth.session_token {
             let now = self.clock.now();
             let presented = (auth.access_key, token.as_str());
-            let session = self
-                .sessions
-                .verify_token(&self.keyring, state, presented, now, guest_regions)?;
+            let (session, cached) =
+                self.sessions
+                    .verify_token(&self.keyring, state, presented, now, guest_regions)?;
 
             // No cache holds the secret, so a new signing key needs the token to be decrypted again.
             let open = || {
                 sessions::verify_token(&self.keyring, state, presented, now, guest_regions)
                     .map(|(_, secret)| secret)
             };
+            let scope = (auth.scope_date(), auth.service);
+            let signing_key = self
+                .signing_keys
+                .reuse_or_derive(&mut cached.signing_key(), scope, open)?;
             return Ok(UnverifiedKey {
-                signing_key: self.signing_key(auth, 0, open)?,
+                signing_key,
                 caller: Caller::Session(session),
                 timed_view: Some(timed_view),
             });

@@ -5,7 +5,7 @@
 
 mod cache;
 
-pub use cache::SessionCache;
+pub use cache::{CachedToken, SessionCache};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

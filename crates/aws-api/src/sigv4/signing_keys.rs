@@ -9,7 +9,6 @@ use jiff::civil::Date;
 use kms_crypto::SecretBytes;
 use kms_domain::vocabulary::{AccessKeyId, RegionName};
 use moka::sync::Cache;
-use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -21,14 +20,11 @@ const ENTRIES_MAX: u64 = 10_000;
 /// How long a key stays in the cache, whether or not it is used.
 const AGE_MAX: Duration = Duration::from_secs(3_600);
 
-/// The cache key. Changing an access key raises its revision, so stale entries are never used.
+/// The cache key of an access key that is not a session's. Changing an access key raises its revision, so stale entries are never used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct KeyScope {
     pub(crate) access_key: AccessKeyId,
     pub(crate) revision: u64,
-    /// The SHA-256 of a session's token. The token holds the secret, and its issuer chooses the access key id, so
-    /// the id alone does not identify a session.
-    pub(crate) token_sha256: Option<[u8; 32]>,
     pub(crate) date: Date,
     pub(crate) service: AwsService,
 }
@@ -39,10 +35,6 @@ impl KeyScope {
         Self {
             access_key: auth.access_key,
             revision,
-            token_sha256: auth
-                .session_token
-                .as_ref()
-                .map(|token| Sha256::digest(token).into()),
             date: auth.scope_date(),
             service: auth.service,
         }
@@ -54,6 +46,7 @@ pub(crate) struct SigningKey {
     key: hmac::Key,
     /// The credential scope, such as `20261127/us-east-1/kms/aws4_request`.
     scope: String,
+    date: Date,
 }
 
 impl SigningKey {
@@ -68,8 +61,8 @@ impl SigningKey {
         if secret.len() != SECRET_BYTES || !secret.is_ascii() {
             return Err(MalformedSecret);
         }
-        let date = date.strftime("%Y%m%d").to_string();
-        let scope = [date.as_str(), region, service, "aws4_request"];
+        let day = date.strftime("%Y%m%d").to_string();
+        let scope = [day.as_str(), region, service, "aws4_request"];
         let prefixed = Zeroizing::new([b"AWS4".as_slice(), secret].concat());
         let mut key = hmac::Key::new(hmac::HMAC_SHA256, prefixed.as_slice());
         for part in scope {
@@ -79,7 +72,12 @@ impl SigningKey {
         Ok(Self {
             key,
             scope: scope.join("/"),
+            date,
         })
+    }
+
+    fn has_scope(&self, date: Date, region: &str, service: &str) -> bool {
+        self.date == date && self.scope.split('/').skip(1).take(2).eq([region, service])
     }
 
     /// Whether `signature` is correct for a request with this X-Amz-Date and this hash of its canonical form.
@@ -126,6 +124,23 @@ impl SigningKeys {
         let derived = SigningKey::derive(&secret, scope.date, self.region.as_str(), scope.service.as_str())?;
         let key = Arc::new(derived);
         self.cache.insert(scope, Arc::clone(&key));
+        Ok(key)
+    }
+
+    /// Like [`Self::get_or_derive`] for a session, which keeps its `last` signing key beside its cached token.
+    pub(crate) fn reuse_or_derive<E: From<MalformedSecret>>(
+        &self,
+        last: &mut Option<Arc<SigningKey>>,
+        (date, service): (Date, AwsService),
+        open: impl FnOnce() -> Result<SecretBytes, E>,
+    ) -> Result<Arc<SigningKey>, E> {
+        let (region, service) = (self.region.as_str(), service.as_str());
+        if let Some(key) = last.as_ref().filter(|key| key.has_scope(date, region, service)) {
+            return Ok(Arc::clone(key));
+        }
+
+        let key = Arc::new(SigningKey::derive(&open()?, date, region, service)?);
+        *last = Some(Arc::clone(&key));
         Ok(key)
     }
 }

@@ -40,7 +40,6 @@ fn key_scope(revision: u64, date: Date, service: AwsService) -> KeyScope {
     KeyScope {
         access_key: access_key(),
         revision,
-        token_sha256: None,
         date,
         service,
     }

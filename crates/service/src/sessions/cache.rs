@@ -11,53 +11,96 @@ use kms_domain::State;
 use kms_domain::vocabulary::{AccessKeyId, RegionName, Timestamp};
 use kms_keyring::Keyring;
 use kms_platform::errors::OperationError;
-use moka::sync::Cache;
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
-/// The limit for all entries, as [`Entry::estimated_bytes`] counts them.
-const CACHE_BYTES_MAX: u64 = 64 << 20;
+/// The limit for all entries, as [`CachedToken::estimated_bytes`] counts them.
+const CACHE_BYTES_MAX: usize = 64 << 20;
 
-/// The memory that an entry needs apart from its token and policies.
-const ENTRY_BYTES: usize = 1_024;
+/// The memory that an entry needs apart from its token and policies. More than half is for its signing key.
+const ENTRY_BYTES: usize = 2_560;
 
 /// A generous ratio of the size of a parsed policy to that of its text.
 const PARSED_POLICY_FACTOR: usize = 16;
 
-/// How long an entry stays in the cache, whether or not it is used.
+/// How long an entry is used after it was cached.
 const AGE_MAX: Duration = Duration::from_secs(300);
 
-struct Entry {
+/// An authentic token. `K` is the protocol's signing key.
+pub struct CachedToken<K> {
     token: SecretBytes,
     opened: OpenedToken,
+    cached_at: Instant,
+    signing_key: Mutex<Option<Arc<K>>>,
 }
 
-impl Entry {
+impl<K> CachedToken<K> {
+    /// The signing key that was last derived from this token's secret. The issuer of a token chooses its access key id,
+    /// so the id alone would not identify that secret.
+    pub fn signing_key(&self) -> MutexGuard<'_, Option<Arc<K>>> {
+        self.signing_key.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Counts the token twice, because the session repeats its contents.
-    fn estimated_bytes(&self) -> u32 {
+    fn estimated_bytes(&self) -> usize {
         let policy_bytes: usize = self.opened.session.policies.iter().map(|text| text.len()).sum();
-        let bytes = ENTRY_BYTES + 2 * self.token.len() + PARSED_POLICY_FACTOR * policy_bytes;
-        u32::try_from(bytes).unwrap_or(u32::MAX)
+        ENTRY_BYTES + 2 * self.token.len() + PARSED_POLICY_FACTOR * policy_bytes
+    }
+
+    fn has_expired(&self, now: Instant) -> bool {
+        now.duration_since(self.cached_at) >= AGE_MAX
     }
 }
 
-/// A bounded cache of the tokens that this node has accepted. Clones share their entries.
-#[derive(Clone)]
-pub struct SessionCache(Cache<AccessKeyId, Arc<Entry>>);
+/// The oldest entry leaves first, so a lookup changes nothing. Tracking each entry's use would cost more than
+/// opening a token again every few minutes.
+struct Entries<K> {
+    by_id: HashMap<AccessKeyId, Arc<CachedToken<K>>>,
+    /// All entries that count towards `bytes`, oldest first. A newer one may have replaced an entry in `by_id`.
+    by_age: VecDeque<Arc<CachedToken<K>>>,
+    bytes: usize,
+}
 
-impl Default for SessionCache {
+impl<K> Entries<K> {
+    fn insert(&mut self, entry: Arc<CachedToken<K>>) {
+        let now = entry.cached_at;
+        self.bytes += entry.estimated_bytes();
+        self.by_id.insert(entry.opened.session.id, Arc::clone(&entry));
+        self.by_age.push_back(entry);
+
+        while let Some(oldest) = self
+            .by_age
+            .pop_front_if(|oldest| self.bytes > CACHE_BYTES_MAX || oldest.has_expired(now))
+        {
+            self.bytes -= oldest.estimated_bytes();
+            let id = oldest.opened.session.id;
+            if self
+                .by_id
+                .get(&id)
+                .is_some_and(|known| Arc::ptr_eq(known, &oldest))
+            {
+                self.by_id.remove(&id);
+            }
+        }
+    }
+}
+
+/// A bounded cache of the tokens that this node has accepted.
+pub struct SessionCache<K>(RwLock<Entries<K>>);
+
+impl<K> Default for SessionCache<K> {
     fn default() -> Self {
-        let cache = Cache::builder()
-            .max_capacity(CACHE_BYTES_MAX)
-            .weigher(|_: &AccessKeyId, entry: &Arc<Entry>| entry.estimated_bytes())
-            .time_to_live(AGE_MAX)
-            .build();
-        Self(cache)
+        Self(RwLock::new(Entries {
+            by_id: HashMap::new(),
+            by_age: VecDeque::new(),
+            bytes: 0,
+        }))
     }
 }
 
-impl SessionCache {
-    /// Like [`verify_token`](super::verify_token), but returns only the session.
+impl<K> SessionCache<K> {
+    /// Like [`verify_token`](super::verify_token), but returns the token's entry instead of its secret.
     ///
     /// # Errors
     /// The same as [`verify_token`](super::verify_token).
@@ -68,19 +111,34 @@ impl SessionCache {
         (id, token): (AccessKeyId, &str),
         now: Timestamp,
         guest_regions: &[RegionName],
-    ) -> Result<Arc<Session>, OperationError> {
-        if let Some(entry) = self.0.get(&id)
+    ) -> Result<(Arc<Session>, Arc<CachedToken<K>>), OperationError> {
+        if let Some(entry) = self.get(&id)
             && verify_slices_are_equal(entry.token.expose(), token.as_bytes()).is_ok()
         {
-            return entry.opened.accept(state, now, guest_regions);
+            return Ok((entry.opened.accept(state, now, guest_regions)?, entry));
         }
 
         let (opened, _) = open_token(keyring, state, (id, token))?;
         let session = opened.accept(state, now, guest_regions)?;
 
-        let token = SecretBytes::copy_of(token.as_bytes());
-        self.0.insert(id, Arc::new(Entry { token, opened }));
-        Ok(session)
+        let entry = Arc::new(CachedToken {
+            token: SecretBytes::copy_of(token.as_bytes()),
+            opened,
+            cached_at: Instant::now(),
+            signing_key: Mutex::new(None),
+        });
+        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        entries.insert(Arc::clone(&entry));
+        Ok((session, entry))
+    }
+
+    fn get(&self, id: &AccessKeyId) -> Option<Arc<CachedToken<K>>> {
+        let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        entries
+            .by_id
+            .get(id)
+            .filter(|entry| !entry.has_expired(Instant::now()))
+            .cloned()
     }
 }
 
@@ -100,7 +158,7 @@ mod tests {
     struct Fixture {
         state: State,
         keyring: Keyring,
-        cache: SessionCache,
+        cache: SessionCache<&'static str>,
         token: String,
     }
 
@@ -116,7 +174,7 @@ mod tests {
             };
 
             assert_eq!(*fixture.verify(&fixture.token, 9).unwrap(), session());
-            assert!(fixture.cache.0.contains_key(&session().id));
+            assert!(fixture.cache.get(&session().id).is_some());
             fixture
         }
 
@@ -124,6 +182,7 @@ mod tests {
             let presented = (session().id, token);
             self.cache
                 .verify_token(&self.keyring, &self.state, presented, Timestamp(now_ms), &[])
+                .map(|(session, _)| session)
         }
     }
 
@@ -156,6 +215,61 @@ mod tests {
 
         // A wrong token does not displace the right one.
         assert!(Arc::ptr_eq(&cached, &fixture.verify(token, 9).unwrap()));
+    }
+
+    #[test]
+    fn tokens_with_one_access_key_id_have_their_own_signing_keys() {
+        let fixture = Fixture::new();
+        let signing_key = || fixture.cache.get(&session().id).unwrap().signing_key().clone();
+        *fixture.cache.get(&session().id).unwrap().signing_key() = Some(Arc::new("of the first secret"));
+        fixture.verify(&fixture.token, 9).unwrap();
+        assert!(signing_key().is_some());
+
+        let other = credentials(
+            &fixture.keyring,
+            &fixture.state,
+            &session(),
+            0,
+            &StandIn::default(),
+        );
+        fixture.verify(&other.ok().unwrap().token, 9).unwrap();
+        assert_eq!(signing_key(), None);
+    }
+
+    #[test]
+    fn oldest_entries_leave_when_they_expire_or_the_cache_is_full() {
+        let began = Instant::now();
+        let entry = |number: u8, token_bytes: usize, cached_at: Instant| {
+            let session = Arc::new(Session {
+                id: AccessKeyId::temporary([number; 10]),
+                ..session()
+            });
+            Arc::new(CachedToken::<()> {
+                token: SecretBytes::from_vec(vec![0; token_bytes]),
+                opened: OpenedToken {
+                    session,
+                    source: "us-east-1".parse().unwrap(),
+                    key: TokenKey::Wrapping(1),
+                },
+                cached_at,
+                signing_key: Mutex::new(None),
+            })
+        };
+        let mut entries = SessionCache::default().0.into_inner().unwrap();
+        let mut insert = |entry| {
+            entries.insert(entry);
+            [1, 2, 3].map(|number| entries.by_id.contains_key(&AccessKeyId::temporary([number; 10])))
+        };
+
+        insert(entry(1, 1, began));
+        insert(entry(2, 1, began));
+        // The expiry of a replaced entry does not remove its successor.
+        assert_eq!(insert(entry(1, 1, began + AGE_MAX)), [true, false, false]);
+
+        // A token counts twice.
+        let half = CACHE_BYTES_MAX / 4;
+        assert_eq!(insert(entry(2, half, began + AGE_MAX)), [true, true, false]);
+        assert_eq!(insert(entry(3, half, began + AGE_MAX)), [false, false, true]);
     }
 
     #[test]

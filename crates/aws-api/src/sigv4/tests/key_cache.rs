@@ -43,21 +43,21 @@ fn unreadable_or_malformed_secret_fails_and_is_not_cached() {
 }
 
 #[test]
-fn sessions_with_one_access_key_id_have_their_own_signing_keys() {
-    let keys = SigningKeys::new(region());
-    let key_of = |token: &str| {
-        let auth = AuthHeaders {
-            access_key: access_key(),
-            session_token: Some(token.to_owned()),
-            service: AwsService::Kms,
-            signed_at: jiff::Timestamp::UNIX_EPOCH,
-            signed_headers: String::new(),
-            signature: [0; 32],
-        };
-        keys.get_or_derive(KeyScope::of(&auth, 0), test_secret).unwrap()
-    };
+fn session_reuses_its_signing_key_only_for_the_same_scope() {
+    let here = SigningKeys::new(region());
+    let elsewhere = SigningKeys::new("ap-south-1".parse().unwrap());
+    let day = |day| Date::new(2015, 8, day).unwrap();
 
-    let first = key_of("first");
-    assert!(!Arc::ptr_eq(&first, &key_of("second")));
-    assert!(Arc::ptr_eq(&first, &key_of("first")));
+    for (keys, scope, is_reused) in [
+        (&here, (day(30), AwsService::Kms), true),
+        (&here, (day(31), AwsService::Kms), false),
+        (&here, (day(30), AwsService::Sts), false),
+        (&elsewhere, (day(30), AwsService::Kms), false),
+    ] {
+        let mut last = None;
+        let first = here.reuse_or_derive(&mut last, (day(30), AwsService::Kms), test_secret);
+        let second = keys.reuse_or_derive(&mut last, scope, test_secret).unwrap();
+        assert_eq!(Arc::ptr_eq(&first.unwrap(), &second), is_reused, "{scope:?}");
+        assert!(Arc::ptr_eq(&last.unwrap(), &second));
+    }
 }
