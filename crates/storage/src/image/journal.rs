@@ -177,7 +177,8 @@ impl Journal {
             state_hash: meta.state_hash.to_bytes().to_vec(),
             chunks: self.chunks,
         };
-        self.write(HEAD, &head.encode_to_vec())
+        self.write(HEAD, &head.encode_to_vec())?;
+        self.tree.flush()
     }
 
     /// Returns whether so much of the image is obsolete that it should be rebuilt.

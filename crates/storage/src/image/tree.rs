@@ -10,8 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const FLUSH_MS: u64 = 1_000;
-
 /// The text of sled's error for locked files. The threads of a just-closed image may hold the lock briefly.
 /// Another process cannot hold it, because the data folder has its own lock.
 const LOCK_ERROR: &str = "could not acquire lock";
@@ -68,6 +66,14 @@ impl Tree {
         self.count_cached(value.len())
     }
 
+    /// Writes the inserted values to disk.
+    pub(super) fn flush(&self) -> Result<(), String> {
+        match &self.database {
+            Some(database) => catch_sled_panic("flush", || database.flush()).map(drop),
+            None => Ok(()),
+        }
+    }
+
     /// Writes everything to disk and frees sled's memory. Dropping a sled database can panic if its
     /// background thread failed.
     pub(super) fn close(&mut self) -> Result<(), String> {
@@ -121,7 +127,9 @@ impl Tree {
                 sled::Config::new()
                     .path(&self.folder)
                     .cache_capacity(self.cache_bytes)
-                    .flush_every_ms(Some(FLUSH_MS))
+                    // The thread that flushes also compacts the file, which keeps an idle node writing for as long as
+                    // the file is large. Without it, sled compacts a little with each page that it rewrites anyway.
+                    .flush_every_ms(None)
                     .open()
             });
             match opened {

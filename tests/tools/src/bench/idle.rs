@@ -1,8 +1,8 @@
-//! Compares what two restarted nodes write without any calls, of which one has ten times the keys. Both have backups.
+//! Compares what two nodes write once their calls have stopped, of which one has ten times the keys. Both have backups.
 
 use crate::bench::report::{Figure, Threshold};
 use crate::bench::run::Settings;
-use crate::bench::scale::{restart, wait_until_idle};
+use crate::bench::scale::wait_until_idle;
 use crate::bench::tenants::{Scale, create_keys, create_roles};
 use crate::bench::usage::write_call_bytes;
 use kms_harness::cluster::ACCOUNT;
@@ -24,11 +24,16 @@ pub async fn measure(settings: &Settings) -> anyhow::Result<Vec<Figure>> {
     let keys = Scale::of(settings)?.keys;
     let node = NodeName::new(REGION, 1);
     let clusters = [
-        Box::pin(start(&node, keys / 10, settings)).await?,
-        Box::pin(start(&node, keys, settings)).await?,
+        Box::pin(start(&node, keys / 10)).await?,
+        Box::pin(start(&node, keys)).await?,
     ];
-    for cluster in &clusters {
-        restart(cluster, &node).await?;
+
+    // A quiet node first writes the snapshot that it has postponed.
+    if !settings.smoke {
+        tokio::time::sleep(settings.rest).await;
+        for cluster in &clusters {
+            wait_until_idle(cluster, REGION).await?;
+        }
     }
 
     let pids = [pid(&clusters[0], &node)?, pid(&clusters[1], &node)?];
@@ -59,7 +64,7 @@ pub async fn measure(settings: &Settings) -> anyhow::Result<Vec<Figure>> {
 }
 
 /// Starts a region of one node, and gives it `keys` keys with policies of their own.
-async fn start(node: &NodeName, keys: usize, settings: &Settings) -> anyhow::Result<TestCluster> {
+async fn start(node: &NodeName, keys: usize) -> anyhow::Result<TestCluster> {
     let cluster = TestCluster::make("bench-idle", &[REGION], 1, |_| ()).await?;
     append_config(&cluster, node, &in_folder(&region_store(&cluster, REGION))?)?;
     cluster.bring_up_region(REGION).await?;
@@ -67,8 +72,5 @@ async fn start(node: &NodeName, keys: usize, settings: &Settings) -> anyhow::Res
     cluster.create_administrator_at_home(ACCOUNT).await?;
     create_roles(&cluster, node).await?;
     create_keys(&cluster, node, 0..keys).await?;
-    if !settings.smoke {
-        wait_until_idle(&cluster, REGION).await?;
-    }
     Ok(cluster)
 }
