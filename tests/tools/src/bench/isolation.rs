@@ -14,8 +14,10 @@ use kms_harness::http_callers::Call;
 use kms_harness::load::LoadResult;
 use kms_harness::names::NodeName;
 use serde_json::{Value, json};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const FLOODING_ACCOUNT: &str = "444455556666";
 
@@ -26,6 +28,9 @@ const CALLS_PER_SECOND: f64 = 200.0;
 const SMOKE_CALLERS: usize = 2;
 
 const BATCH_ITEMS: usize = 1_000;
+
+/// The pause between two syncs of the file that shows whether the disk has stalled.
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A load that one account sends over HTTP as fast as the node responds.
 struct Flood {
@@ -44,6 +49,7 @@ struct Floods<'a> {
     settings: &'a Settings,
     connections: Connections,
     fixture: Arc<Fixture>,
+    probe: PathBuf,
 }
 
 /// Measures the 99th percentile of one account's latency during each flood, relative to that just before.
@@ -59,12 +65,32 @@ pub async fn measure(cluster: &Cluster, node: &NodeName, settings: &Settings) ->
         settings,
         connections: Connections::open(cluster, &cluster.address(node, Endpoint::Client))?,
         fixture: Arc::new(Fixture::make(&mut cluster.kms(node)?).await?),
+        probe: cluster.folder().join("disk-probe"),
     };
     let mut figures = Vec::new();
     for flood in floods.prepare().await? {
         figures.extend(floods.measure(&flood).await.context(flood.name)?);
     }
     Ok(figures)
+}
+
+/// Returns the longest time that a write and a sync of `path` take during `duration`. Every call waits for a sync of
+/// the audit trail, so a stall that shows here too is not caused by the node.
+async fn probe_disk(path: &Path, duration: Duration) -> anyhow::Result<Duration> {
+    let file = std::fs::File::create(path)?;
+    let probing = tokio::task::spawn_blocking(move || {
+        let began = Instant::now();
+        let mut longest = Duration::ZERO;
+        while began.elapsed() < duration {
+            let write_began = Instant::now();
+            file.write_all_at(&[0], 0)?;
+            file.sync_data()?;
+            longest = longest.max(write_began.elapsed());
+            std::thread::sleep(PROBE_INTERVAL);
+        }
+        anyhow::Ok(longest)
+    });
+    probing.await?
 }
 
 impl Floods<'_> {
@@ -107,7 +133,7 @@ impl Floods<'_> {
         ])
     }
 
-    async fn measure(&self, flood: &Flood) -> anyhow::Result<[Figure; 3]> {
+    async fn measure(&self, flood: &Flood) -> anyhow::Result<[Figure; 5]> {
         let load = self.settings.load;
         // The other account starts after the flood's connections have opened, and stops before they close.
         let margin = load / 8;
@@ -115,24 +141,37 @@ impl Floods<'_> {
         let mut undisturbed = Vec::new();
         let mut disturbed = Vec::new();
         let mut rates = Vec::new();
+        let mut longest_sync = Duration::ZERO;
         for _ in 0..self.settings.repetitions {
             undisturbed.push(self.other_account(flood.beside, load).await?);
-            let (rate, beside) = tokio::try_join!(self.flood(flood, load + 2 * margin), async {
+            let (rate, (beside, sync)) = tokio::try_join!(self.flood(flood, load + 2 * margin), async {
                 self.other_account(flood.beside, margin).await?;
-                self.other_account(flood.beside, load).await
+                tokio::try_join!(
+                    self.other_account(flood.beside, load),
+                    probe_disk(&self.probe, load)
+                )
             })?;
+            longest_sync = longest_sync.max(sync);
             disturbed.push(beside);
             rates.push(rate);
         }
         // One round has too few calls for a 99th percentile.
         let undisturbed = LoadResult::sum(&undisturbed)?.p99_ms();
-        let disturbed = LoadResult::sum(&disturbed)?.p99_ms();
+        let disturbed = LoadResult::sum(&disturbed)?;
+        let longest_ms = disturbed.latency_us.max() as f64 / 1e3;
+        let disturbed = disturbed.p99_ms();
         let name = format!("{} beside {}", flood.beside, flood.name);
         Ok([
             Figure::plain(format!("{name}: undisturbed 99th percentile"), undisturbed, "ms"),
             Figure::plain(format!("{name}: 99th percentile"), disturbed, "ms")
                 .by("undisturbed", disturbed / undisturbed)
                 .ratio_must_be(Threshold::AtMost(3.0)),
+            Figure::plain(format!("{name}: longest call"), longest_ms, "ms"),
+            Figure::plain(
+                format!("{name}: longest sync of another file"),
+                longest_sync.as_secs_f64() * 1e3,
+                "ms",
+            ),
             Figure::plain(format!("{name}: rate of the flood"), median(&rates), "1/s"),
         ])
     }
