@@ -130,6 +130,12 @@ pub(crate) fn error(service: AwsService, wire_error: &WireError, request_id: &st
 
 /// Escapes text for an XML element. Characters that XML 1.0 cannot represent become question marks.
 pub(crate) fn escape(text: &str) -> String {
+    // Most text needs no escaping, and a session token has thousands of characters.
+    let is_plain = |byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'<' | b'>' | b'&' | b'"' | b'\'');
+    if text.bytes().all(is_plain) {
+        return text.to_owned();
+    }
+
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         match character {
