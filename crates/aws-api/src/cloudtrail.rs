@@ -338,18 +338,31 @@ fn text_for_account(site: &str, gap: Gap) -> String {
     .describe(site)
 }
 
-/// Returns a placeholder event for a node, a stand-in or an archive that could not be searched.
+/// Returns a placeholder event for a node, a stand-in or an archive that could not be searched. Its record has the
+/// members that programs read from every record.
 fn unsearched_event(text: &str, call: &Call<ReadOnly>) -> LookupEvent {
+    let (name, source) = ("NodeNotSearched", "audit.concord-kms");
+    let event_id = uuid::Uuid::new_v4().to_string();
+    let event_time = call.context.time.0 / 1_000;
+    let time = jiff::Timestamp::from_second(event_time.cast_signed()).unwrap_or_default();
+
+    let record = serde_json::json!({
+        "eventTime": time.to_string(),
+        "eventSource": source,
+        "eventName": name,
+        "awsRegion": call.context.region.as_str(),
+        "errorMessage": text,
+        "eventID": event_id,
+    });
     LookupEvent {
-        event_id: uuid::Uuid::new_v4().to_string(),
-        event_name: "NodeNotSearched".to_owned(),
+        event_id,
+        event_name: name.to_owned(),
         read_only: "true".to_owned(),
         access_key_id: None,
-        event_time: call.context.time.0 / 1_000,
-        event_source: "audit.concord-kms".to_owned(),
+        event_time,
+        event_source: source.to_owned(),
         username: None,
         resources: Vec::new(),
-        cloud_trail_event: serde_json::json!({ "eventName": "NodeNotSearched", "errorMessage": text })
-            .to_string(),
+        cloud_trail_event: record.to_string(),
     }
 }
