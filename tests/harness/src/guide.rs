@@ -1,13 +1,15 @@
 //! Follows an integration guide as a reader would: in Bash, with the real programs, one section at a time.
 
-use crate::calls::kmsctl_json;
-use crate::cluster::Cluster;
+use crate::calls::{SETTLED, kmsctl_json};
+use crate::cluster::{ACCOUNT, Cluster};
 use crate::documented_commands::fenced_blocks;
+use crate::failover::pair_as_stand_ins;
 use crate::files::private_folder;
 use crate::interop::python;
 use crate::programs;
 use crate::summary::skipped;
 use crate::test_cluster::{TestCluster, long};
+use crate::wait::until;
 use anyhow::{Context, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -22,6 +24,9 @@ pub const REGIONS: [&str; 2] = ["us-east-1", "eu-west-1"];
 
 /// The first section of every guide that creates an access key.
 pub const CREATE_USER: &str = "## 1. Create the key and the user";
+
+/// The script that this section runs.
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/create-key-and-user");
 
 /// The time limit of a script. Those of the long tier handle thousands of keys.
 fn done_within() -> Duration {
@@ -48,6 +53,24 @@ pub async fn start_cluster(test: &str, regions: &[&str]) -> anyhow::Result<TestC
     TestCluster::start_with(test, regions, 1, |plan| plan.http_tls = true).await
 }
 
+/// Like [`start_cluster`] with both [`REGIONS`], but they are partners, and copy the account's ordinary keys.
+pub async fn start_partners(test: &str) -> anyhow::Result<TestCluster> {
+    let cluster = TestCluster::make(test, &REGIONS, 1, |plan| plan.http_tls = true).await?;
+    pair_as_stand_ins(&cluster)?;
+    cluster.bring_up().await?;
+    cluster.create_aws_profiles().await?;
+
+    let [home, partner] = REGIONS;
+    for command in [
+        &["--context", home, "council", "form"][..],
+        &["--context", home, "accounts", "protect", ACCOUNT],
+        &["--context", partner, "accounts", "protect", ACCOUNT],
+    ] {
+        until(&command.join(" "), SETTLED, || async { cluster.kmsctl(command) }).await?;
+    }
+    Ok(cluster)
+}
+
 /// A guide, and the reader's working folder.
 pub struct Guide<'a> {
     cluster: &'a Cluster,
@@ -65,6 +88,7 @@ impl<'a> Guide<'a> {
         let folder = cluster.folder().join("guide");
         private_folder(&folder)?;
         std::fs::copy(cluster.client_ca(), folder.join("ca.pem"))?;
+        std::fs::copy(SCRIPT, folder.join("create-key-and-user"))?;
         let mut page = page.to_owned();
         for region in cluster.regions() {
             let endpoint = cluster.http_endpoint(region).context("the region has no node")?;
@@ -102,15 +126,18 @@ impl<'a> Guide<'a> {
 
     /// Runs a section as the account's administrator.
     pub async fn administer(&self, heading: &str) -> anyhow::Result<()> {
-        let mut command = self.shell(&self.block(heading, "sh")?)?;
+        self.administer_with(&self.block(heading, "sh")?).await
+    }
+
+    /// Runs commands as the account's administrator.
+    pub async fn administer_with(&self, script: &str) -> anyhow::Result<()> {
+        let mut command = self.shell(script)?;
         programs::with_profiles(&mut command, self.cluster);
         command
             .env("AWS_PROFILE", format!("concord-{}", REGIONS[0]))
             .env("AWS_CA_BUNDLE", self.cluster.client_ca())
             .env("KMSCTL_CONFIG", self.cluster.kmsctl_config());
-        programs::run(heading, &mut command, done_within())
-            .await
-            .map(drop)
+        programs::run(script, &mut command, done_within()).await.map(drop)
     }
 
     /// Runs a section without the administrator's credentials. The output must have each line of the
@@ -152,11 +179,11 @@ impl<'a> Guide<'a> {
     /// policy, and was denied nothing. The policy is therefore sufficient and minimal.
     pub fn assert_policy_is_exact(&self, region: &str, user: &str, alias: &str) -> anyhow::Result<()> {
         let script = self.block(CREATE_USER, "sh")?;
-        let actions = script.lines().filter(|line| line.contains("\"Action\""));
-        let allowed: BTreeSet<&str> = actions
-            .flat_map(|line| line.split('"'))
-            .filter_map(|word| word.strip_prefix("kms:"))
-            .collect();
+        let actions = script
+            .split_whitespace()
+            .skip_while(|word| *word != "--allow")
+            .nth(1);
+        let allowed: BTreeSet<&str> = actions.context("the guide allows nothing")?.split(',').collect();
         let key = key_id(self.cluster, region, alias)?;
         let records = audit_records(self.cluster, region, user)?;
         let denied = records.iter().find(|record| {

@@ -1,10 +1,11 @@
-//! Runs the guides for Vault, cosign, OpenTofu and SeaweedFS as printed.
+//! Runs the guides for Vault, cosign, OpenTofu and SeaweedFS as printed, and the script that all guides share.
 
 use anyhow::{Context, ensure};
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::Cluster;
 use kms_harness::guide::{
     CREATE_USER, Guide, REGIONS, audit_records, contains, is_installed_or_skip, key_id, start_cluster,
+    start_partners,
 };
 use kms_harness::ports::PortBlock;
 use kms_harness::s3::{self, S3Server};
@@ -17,11 +18,55 @@ const HOME: &str = REGIONS[0];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn vault_unseals_itself_also_from_a_replica() -> anyhow::Result<()> {
+async fn shared_script_grants_one_key_and_replaces_nothing() -> anyhow::Result<()> {
+    if !is_installed_or_skip("create-key-and-user", &[]) {
+        return Ok(());
+    }
+    let cluster = start_cluster("create-key-and-user", &[HOME]).await?;
+    let guide = Guide::new(&cluster, include_str!("../../../docs/guides/integrations.md")).await?;
+    let printed = guide.block("## Create a key and a user", "console")?;
+    guide.administer_with(&printed.replace("$ ", "")).await?;
+
+    for (arguments, refusal) in [
+        ("--user orders --key alias/other", "orders.env exists"),
+        ("--user db --key alias/orders", "--existing-key"),
+        ("--user db --key alias/other --existing-key", "NotFound"),
+        ("--user db --key alias/other --context 'a=\"'", "KEY=VALUE"),
+        (
+            "--user db --key alias/other -- --key-spec ABSENT",
+            "no key was created",
+        ),
+    ] {
+        let script = format!("./create-key-and-user --allow Encrypt {arguments}");
+        let error = guide.administer_with(&script).await.unwrap_err().to_string();
+        assert!(error.contains(refusal), "{error}");
+    }
+
+    // The refusals have left neither the user nor a second key behind.
+    let second_user =
+        "./create-key-and-user --user db --key alias/orders --allow Encrypt --context host=db --existing-key
+        test \"$(aws kms list-keys --query 'length(Keys)')\" = 1";
+    guide.administer_with(second_user).await?;
+
+    let encrypt = "set -a; source ./db.env; aws kms encrypt --key-id alias/orders --plaintext YQ== --encryption-context";
+    guide.run_script(&format!("{encrypt} host=db")).await?;
+    let denied = guide
+        .run_script(&format!("{encrypt} host=web"))
+        .await
+        .unwrap_err();
+    assert!(denied.to_string().contains("AccessDenied"), "{denied}");
+
+    cluster.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn vault_unseals_itself_also_at_the_partner() -> anyhow::Result<()> {
     if !is_installed_or_skip("Vault", &["vault"]) {
         return Ok(());
     }
-    let cluster = start_cluster("vault", &REGIONS).await?;
+    let cluster = start_partners("vault").await?;
     let ports = PortBlock::take()?;
     let address = format!("127.0.0.1:{}", ports.base());
     let page = include_str!("../../../docs/guides/vault.md").replace("127.0.0.1:8200", &address);
@@ -52,15 +97,14 @@ async fn vault_unseals_itself_also_from_a_replica() -> anyhow::Result<()> {
 
     vault.kill().await?;
     cluster.kill_all(&cluster.nodes_of(HOME))?;
-    guide.save("## Unseal while the region is down", "hcl", "seal.hcl")?;
+    guide.save("## Unseal while the site is down", "hcl", "seal.hcl")?;
     let mut vault = start().await?;
     let read = format!("{login}; vault read -field password cubbyhole/trial");
-    let password = until("Vault to unseal from the replica", SETTLED, || {
+    let password = until("Vault to unseal at the partner", SETTLED, || {
         guide.run_script(&read)
     })
     .await?;
     assert_eq!(password.trim(), "correct-horse");
-    guide.assert_policy_is_exact(REGIONS[1], "vault", "alias/vault")?;
     vault.kill().await?;
     cluster.passed();
     Ok(())

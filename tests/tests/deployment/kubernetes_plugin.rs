@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kms_harness::calls::{SETTLED, iam, kmsctl_json};
 use kms_harness::cluster::Cluster;
-use kms_harness::guide::{self, CREATE_USER, Guide, REGIONS, contains, key_id, start_cluster};
+use kms_harness::guide::{self, CREATE_USER, Guide, REGIONS, contains, key_id, start_partners};
 use kms_harness::kubernetes::{self, ApiServer};
 use kms_harness::wait::until;
 use serde_json::json;
@@ -28,8 +28,8 @@ async fn secrets_survive_restart_rotation_and_region_loss() -> anyhow::Result<()
     if !(guide::is_installed_or_skip(TOPIC, &[]) && kubernetes::is_installed_or_skip(TOPIC)) {
         return Ok(());
     }
-    let [home, other] = REGIONS;
-    let cluster = start_cluster("secrets", &REGIONS).await?;
+    let home = REGIONS[0];
+    let cluster = start_partners("secrets").await?;
     let mut guide = Guide::new(&cluster, PAGE).await?;
     guide.administer(CREATE_USER).await?;
     let key = key_id(&cluster, home, "alias/kubernetes")?;
@@ -65,8 +65,8 @@ async fn secrets_survive_restart_rotation_and_region_loss() -> anyhow::Result<()
 
     // The running API server notices the rotation. `trial` keeps the first material.
     guide.administer("## Rotate the key").await?;
-    let second = until("the rotation to reach the replica", SETTLED, || async {
-        let current = current_key_id(&cluster, other, &key)?;
+    let second = until("the rotation to complete", SETTLED, || async {
+        let current = current_key_id(&cluster, home, &key)?;
         ensure!(current != first, "the material is unchanged");
         Ok(current)
     })
@@ -89,7 +89,7 @@ async fn secrets_survive_restart_rotation_and_region_loss() -> anyhow::Result<()
     check_readable(&server, &["earlier", "trial"]).await?;
     guide.assert_policy_is_exact(home, "kubernetes", "alias/kubernetes")?;
 
-    // The replica decrypts the seeds of both materials, and a failover does not change the `key_id`.
+    // The partner decrypts the seeds of both materials, and the switch does not change the `key_id`.
     cluster.kill_all(&cluster.nodes_of(home))?;
     server.restart(&arguments).await?;
     create_secret(&server, "later").await?;

@@ -21,7 +21,7 @@ limit of each call from the API server. It runs until SIGTERM or SIGINT. See doc
 
 Example:
   kmsctl kubernetes-plugin --key alias/kubernetes --credentials kubernetes.env --ca ca.pem \\
-      --kms us-east-1=https://kms.us.internal:7106 --kms eu-west-1=https://kms.eu.internal:7106 \\
+      --kms us-east-1=https://kms.us.internal:7106 --kms us-east-1=https://kms.eu.internal:7106 \\
       --socket /run/concord-kubernetes/kms.sock")]
 pub(crate) struct KubernetesPlugin {
     /// Key ID, alias or ARN of a symmetric encryption key; with several regions, of a multi-Region key
