@@ -6,7 +6,7 @@
 //! the caller must escape them for its medium.
 //!
 //! To add a problem, list it in `catalog.rs`, detect it in `rules/`, and add its alert to `docs/alerts.yml`,
-//! its row to `docs/operations/monitoring.md` and a scenario to `tests/tests/operating/status/`. Tests check
+//! its entry to `docs/reference/problems.md` and a scenario to `tests/tests/operating/status/`. Tests check
 //! all three.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use kms_diagnosis::ProblemKind;
 
 const ALERTS: &str = include_str!("../../../docs/alerts.yml");
-const MANUAL: &str = include_str!("../../../docs/operations/monitoring.md");
+const MANUAL: &str = include_str!("../../../docs/reference/problems.md");
 
 #[test]
 fn every_problem_has_an_alert_on_its_metric() {
@@ -27,17 +27,15 @@ fn every_problem_has_an_alert_on_its_metric() {
 
 #[test]
 fn manual_lists_every_problem_with_metric_and_alert() {
-    let section = MANUAL
+    let listed: Vec<[&str; 3]> = MANUAL
         .split("\n## ")
-        .find(|section| section.starts_with("Problems\n"));
-    let rows = section
-        .unwrap_or_default()
-        .lines()
-        .filter(|line| line.starts_with("| `"));
-    let listed: Vec<[&str; 3]> = rows
-        .map(|row| {
-            let cells: Vec<&str> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
-            [cells[1], cells[4], cells[5]]
+        .skip(1)
+        .map(|section| {
+            let name_after = |label: &str| {
+                let rest = section.lines().find_map(|line| line.strip_prefix(label));
+                rest.unwrap_or_default().trim_matches('`')
+            };
+            [name_after("`"), name_after("- Metric: "), name_after("- Alert: ")]
         })
         .collect();
     let known: Vec<_> = ProblemKind::ALL

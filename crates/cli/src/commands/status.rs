@@ -39,7 +39,7 @@ Columns:
   CERT     time until the first certificate of a node expires
   CLOCK    largest offset of a node's clock
   VERSION  version of kmsd
-A ? means that the value is unknown. docs/operations/monitoring.md lists every problem.
+A ? means that the value is unknown. docs/reference/problems.md lists every problem.
 
 Below the table, status says what happens if you lose a node, a region or all disks, or restart every node.
 For that, it also connects to each context's http_endpoint. These answers do not change the exit status.
