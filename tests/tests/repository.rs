@@ -15,4 +15,5 @@ mod named_commands;
 mod operations;
 mod problems;
 mod skips;
+mod terms;
 mod versions;

@@ -1,4 +1,4 @@
-//! Installs both topologies of docs/operations/setup.md as printed, and changes them with the Ansible playbook.
+//! Installs the manual's one node and its two sites as printed, and changes them with the Ansible playbook.
 
 use super::hosts::{Hosts, SETTLED};
 use anyhow::Context;
@@ -12,8 +12,8 @@ const PLAYBOOK: &str =
     "ansible-playbook -i prod/inventory.json /usr/share/doc/concord-kms/examples/ansible/site.yml";
 const CHANGE: &str = r#"printf '[region_settings.us-east-1]\nlog.format = "json"\n' >> topology.toml"#;
 
-const INSTALL: &str = "### Install the sites";
-const USE: &str = "### Use a key";
+const INSTALL: &str = "## Install the sites";
+const USE: &str = "## Use a key";
 
 const TWO_SITES: &str = "\
 10.0.1.1 us-1.example.com
@@ -44,7 +44,7 @@ fn block(page: &str, heading: &str, language: &str) -> anyhow::Result<String> {
 
 #[test]
 fn two_sites_take_at_most_eight_commands() -> anyhow::Result<()> {
-    let page = read_page("operations/setup.md")?;
+    let page = read_page("operations/two-sites.md")?;
 
     let mut commands = String::new();
     for (language, text) in [fenced_blocks(&page, INSTALL)?, fenced_blocks(&page, USE)?].concat() {
@@ -64,8 +64,8 @@ async fn application_survives_its_site_after_the_printed_commands() -> anyhow::R
         let Some(hosts) = Hosts::start(TWO_SITES).await? else {
             return Ok(());
         };
-        let page = read_page("operations/setup.md")?;
-        hosts.write("topology.toml", &block(&page, "### Describe the sites", "toml")?)?;
+        let page = read_page("operations/two-sites.md")?;
+        hosts.write("topology.toml", &block(&page, "## Describe the sites", "toml")?)?;
         hosts.run("mkdir storage/backups storage/audit").await?;
 
         hosts.follow(&page, INSTALL).await?;
@@ -120,7 +120,7 @@ async fn check_loss_of_site(hosts: &Hosts, page: &str) -> anyhow::Result<()> {
         hosts.follow(&guide, heading).await?;
     }
 
-    hosts.follow(page, "### Try the loss of a site").await?;
+    hosts.follow(page, "## Try the loss of a site").await?;
     assert_eq!(hosts.take_actions().await?.matches("stop kmsd us-").count(), 3);
     assert_eq!(hosts.run(DECRYPT).await?, "order 1\n");
 

@@ -35,7 +35,7 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
     let mut topology = "mode = \"development\"\ndata_dir = \"data\"\n".to_owned();
     let (mut port, mut exports, mut output, mut commands) = (ports.base(), String::new(), String::new(), 0);
     let (_, rest) = PAGE.split_once("### 2. Generate").context("no second step")?;
-    let (steps, rest) = rest.split_once("## Set up two sites").context("no two sites")?;
+    let (steps, rest) = rest.split_once("## Before you go").context("no checklist")?;
     let (_, rest) = rest.split_once("## Root keys").context("no root keys")?;
     let (_, conventions) = RUNBOOKS.split_once("## Conventions").context("no conventions")?;
     let mut all_output = String::new();

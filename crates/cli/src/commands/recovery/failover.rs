@@ -96,7 +96,8 @@ Example:
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 Run this in a surviving region. A majority of the council must be reachable, and its vote cannot be
-undone. Acknowledged changes to keys are preserved. See docs/operations/recovery-steps.md.
+undone. The region's last changes may be missing until it returns, so repeat your most recent revocations.
+See docs/concepts/guarantees.md and docs/operations/recovery-steps.md.
 
 Without a majority, as with two regions, use --break-glass. Any other region that is still running then
 keeps accepting writes (split brain) until you run `kmsctl disaster settle` there.
@@ -255,7 +256,7 @@ pub(crate) fn warning(request: &PromoteAfterLossRequest) -> String {
         }
         None => format!(
             "The primary keys of {lost} will fail over to other regions, even if they are still being \
-             served there. Unacknowledged changes may be rolled back. The vote cannot be undone."
+             served there. Its last changes may be missing or rolled back. The vote cannot be undone."
         ),
     }
 }

@@ -303,7 +303,7 @@ pub(super) fn former_seals(topology: &Topology, out: &Path) -> Result<Vec<String
                 format!(
                     "{file} may be the only way to open {region} and its backups, but the nodes' configuration does \
                      not name it. Keep it, and run `kmsctl setup apply` before you restart a node. If a node is \
-                     already sealed, see docs/operations/setup.md#changing-the-seals."
+                     already sealed, see docs/operations/seals.md#changing-the-seals."
                 )
             });
         }

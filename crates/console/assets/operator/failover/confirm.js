@@ -67,7 +67,7 @@ export function confirmStep(guide, choice, preview, back) {
   const total = preview.Successors.reduce((sum, { Keys }) => sum + Keys, 0);
   const warning = plan.BreakGlass
     ? `All regions except ${plan.Successor} are declared lost. Any that still run keep accepting writes (split brain), so stop their nodes if you can.`
-    : "Unacknowledged changes may be rolled back. After a false alarm, you can fail back.";
+    : "Its last changes may be missing or rolled back. After a false alarm, you can fail back.";
   guide.show(2, (signal) => {
     const onSubmit = async () => {
       const request = {

@@ -303,7 +303,7 @@ function majorityNotice(successor, lost) {
     return notice(
       "ok",
       "A majority remains",
-      h("p", {}, `${tally}, so the council can vote. Acknowledged changes to keys are preserved.`),
+      h("p", {}, `${tally}, so the council can vote. Repeat your most recent revocations afterwards.`),
     );
   const text =
     `${tally}, so two operators must decide in its place (break-glass). All regions except ${successor.Region} are then ` +

@@ -10,7 +10,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-/// How long `kmsctl status` may take to report a problem. docs/operations/monitoring.md lists these delays.
+/// How long `kmsctl status` may take to report a problem. docs/concepts/guarantees.md lists these delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Delay {
     /// Status reports it within seconds.
