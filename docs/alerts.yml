@@ -249,7 +249,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Keys in {{ $labels.region }} have no primary after a failover (count: {{ $value }})."
-          runbook: "`kmsctl disaster promote --lost REGION --dry-run --keys` lists them. Cancel the deletion of a copy, or import its key material: docs/operations/recovery-steps.md."
+          runbook: "`kmsctl disaster failover --lost REGION --dry-run --keys` lists them. Cancel the deletion of a copy, or import its key material: docs/operations/recovery-steps.md."
       - alert: KmsKmipObjectProblems
         expr: max by (region) (kms_kmip_objects_with_problems) > 0
         for: 5m
