@@ -20,9 +20,10 @@ const MANUAL: [&str; 6] = [
 const MANUAL_EXTENSIONS: [&str; 4] = ["md", "toml", "yaml", "yml"];
 
 /// The parts of the manual that may name feature levels and earlier releases.
-const PAGES_WITH_HISTORY: [&str; 3] = [
+const PAGES_WITH_HISTORY: [&str; 4] = [
     "docs/internals",
     "docs/operations/upgrades.md",
+    "docs/upgrades",
     // Each figure names the release on which it was measured.
     "docs/reference/performance.md",
 ];
@@ -195,7 +196,7 @@ fn manual_names_no_feature_level_or_earlier_release() -> anyhow::Result<()> {
     assert!(checked > 50, "found only {checked} pages");
     assert!(
         found.is_empty(),
-        "reword these, or move them to docs/operations/upgrades.md: {found:#?}"
+        "reword these, or move them to a page in docs/upgrades: {found:#?}"
     );
     Ok(())
 }
