@@ -1,104 +1,154 @@
-"""Copies the manual's pages, and the files that they link to, into a source folder for mdBook.
+"""Copies the pages of the manual and of the developers' book into a source folder for mdBook each.
 
 usage: stage.py FOLDER
 
-The table of contents comes from docs/README.md, so a new page needs no entry anywhere else.
+It writes FOLDER/manual/src and FOLDER/developers/src. Each table of contents comes from the book's index, so a new page
+needs no entry anywhere else. The links assume that the developers' book is built into the folder `developers` of the site.
 """
 
 import os
 import re
 import shutil
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-FRONT_PAGE = ROOT / "README.md"
-INDEX = ROOT / "docs" / "README.md"
 
 # The first alternative consumes a fenced block, so that nothing in it counts as a link.
 FENCE_OR_LINK = re.compile(r"^ *```.*?^ *```|\[(?P<text>[^\]]*)\]\((?P<target>[^)\s]+)\)", re.MULTILINE | re.DOTALL)
+LIST_ITEM = re.compile(r"^(?P<indent> *)- \[[^\]]*\]\((?P<target>[^)#]+)\)", re.MULTILINE)
 
 
-def resolve(page: Path, link: re.Match[str]) -> Path | None:
+@dataclass(frozen=True)
+class Book:
+    name: str
+    # Where the book is in the site.
+    place: Path
+    # The pages before the first part. The last of them is the index.
+    first_pages: tuple[Path, ...]
+
+    @property
+    def index(self) -> Path:
+        return self.first_pages[-1]
+
+    def staged(self, path: Path) -> Path:
+        """Returns a file's path in the book. mdBook copies the first page to index.html, so that must be at the top."""
+        return Path(path.name) if path == self.first_pages[0] else path
+
+    def entry(self, page: Path) -> str:
+        title = read(page).partition("\n")[0].removeprefix("# ")
+        return f"[{title}]({self.staged(page)})"
+
+
+MANUAL = Book("manual", Path(), (Path("README.md"), Path("docs/README.md")))
+DEVELOPERS = Book("developers", Path("developers"), (Path("docs/internals/README.md"),))
+
+
+def read(path: Path) -> str:
+    return (ROOT / path).read_text()
+
+
+def resolve(page: Path, target: str | None) -> Path | None:
     """Returns the file or folder that a link names, or None for a URL or a place in the same page."""
-    target = (link["target"] or "").partition("#")[0]
-    if not target or ":" in target:
+    name = (target or "").partition("#")[0]
+    if not name or ":" in name:
         return None
 
-    path = Path(os.path.normpath(page.parent / target))
-    if not path.is_relative_to(ROOT) or not path.exists():
-        sys.exit(f"error: {page.relative_to(ROOT)} links to {target}, which is not in the repository")
+    path = Path(os.path.normpath(page.parent / name))
+    if path.is_absolute() or path.is_relative_to("..") or not (ROOT / path).exists():
+        sys.exit(f"error: {page} links to {name}, which is not in the repository")
     return path
 
 
-def linked_files(page: Path, text: str) -> list[Path]:
-    paths = [resolve(page, link) for link in FENCE_OR_LINK.finditer(text)]
-    return [path for path in paths if path and path.is_file()]
+def linked_pages(page: Path) -> list[Path]:
+    paths = [resolve(page, link["target"]) for link in FENCE_OR_LINK.finditer(read(page))]
+    return [path for path in paths if path and path.suffix == ".md"]
 
 
-def without_folder_links(page: Path, text: str) -> str:
-    """Replaces each link to a folder of the repository with its text, because the site has no page for a folder."""
-
-    def replace(link: re.Match[str]) -> str:
-        path = resolve(page, link)
-        return link["text"] if path and path.is_dir() else link[0]
-
-    return FENCE_OR_LINK.sub(replace, text)
+def listed_pages(book: Book, text: str) -> list[tuple[str, Path]]:
+    """Returns the page with which each item of an index begins, after the item's indentation."""
+    items = [(item["indent"], resolve(book.index, item["target"])) for item in LIST_ITEM.finditer(text)]
+    return [(indent, page) for indent, page in items if page]
 
 
-def copy_reachable_files(folder: Path) -> list[Path]:
-    """Copies every file that links lead to from the front page, and returns the pages among them."""
-    files = [FRONT_PAGE, INDEX]
-    for file in files:
-        copy = folder / file.relative_to(ROOT)
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        if file.suffix != ".md":
-            shutil.copyfile(file, copy)
-            continue
+def assign_pages() -> dict[Path, Book]:
+    """Returns the book of every page that links lead to. The manual has only the pages that its index lists."""
+    in_manual = {*MANUAL.first_pages, *(page for _, page in listed_pages(MANUAL, read(MANUAL.index)))}
+    pages = [*MANUAL.first_pages, *DEVELOPERS.first_pages]
+    for page in pages:
+        pages.extend(path for path in dict.fromkeys(linked_pages(page)) if path not in pages)
 
-        text = file.read_text()
-        copy.write_text(without_folder_links(file, text))
-        files.extend(path for path in dict.fromkeys(linked_files(file, text)) if path not in files)
+    # Without this check, a page for users that the index lacks would end up in the wrong book.
+    for_developers = {page for _, page in listed_pages(DEVELOPERS, read(DEVELOPERS.index))}
+    for page in set(pages) - in_manual - for_developers:
+        if page.is_relative_to("docs") and page.parent != DEVELOPERS.index.parent:
+            sys.exit(f"error: add {page} to {MANUAL.index}")
 
-    return [file for file in files if file.suffix == ".md"]
-
-
-def entry(page: Path) -> str:
-    title = page.read_text().partition("\n")[0].removeprefix("# ")
-    return f"[{title}]({page.relative_to(ROOT)})"
+    return {page: MANUAL if page in in_manual else DEVELOPERS for page in pages}
 
 
-def table_of_contents(pages: list[Path]) -> str:
-    """Returns mdBook's SUMMARY.md, with one part for each section of the index and a last part for all other pages."""
-    introduction, *sections = INDEX.read_text().split("\n## ")
-    first_pages = [FRONT_PAGE, INDEX, *(page for page in linked_files(INDEX, introduction) if page.parent == INDEX.parent)]
-    lines = ["# Summary", *map(entry, first_pages)]
-    remaining = [page for page in pages if page not in first_pages]
+@dataclass
+class Stage:
+    """The source folder of one book."""
 
-    for section in sections:
-        heading = section.partition("\n")[0]
-        folder = INDEX.parent / heading.lower()
+    book: Book
+    folder: Path
+    books: dict[Path, Book]
 
-        # The runbooks are listed by an index in their own folder.
-        linked = linked_files(INDEX, section)
-        if folder / "README.md" in linked:
-            linked += linked_files(folder / "README.md", (folder / "README.md").read_text())
+    def create(self, path: Path) -> Path:
+        (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+        return self.folder / path
 
-        members = [page for page in dict.fromkeys(linked + remaining) if page.parent == folder and page in remaining]
-        lines += [f"# {heading}", *(f"- {entry(page)}" for page in members)]
-        remaining = [page for page in remaining if page not in members]
+    def write_page(self, page: Path, source: Path, text: str) -> None:
+        """Writes text from the file `source` as `page`, and copies the other files that it links to."""
 
-    lines += ["# Project", *(f"- {entry(page)}" for page in remaining)]
-    return "\n".join(lines) + "\n"
+        def relink(link: re.Match[str]) -> str:
+            path = resolve(source, link["target"])
+            if not path:
+                return link[0]
+            # The site has no page for a folder of the repository.
+            if (ROOT / path).is_dir():
+                return link["text"]
+            if path not in self.books:
+                shutil.copyfile(ROOT / path, self.create(path))
+
+            book = self.books.get(path, self.book)
+            place = book.place / book.staged(path)
+            _, mark, anchor = link["target"].partition("#")
+            return f"[{link['text']}]({os.path.relpath(place, (self.book.place / page).parent)}{mark}{anchor})"
+
+        self.create(page).write_text(FENCE_OR_LINK.sub(relink, text))
+
+    def write(self) -> None:
+        pages = [page for page, book in self.books.items() if book == self.book]
+        for page in pages:
+            self.write_page(self.book.staged(page), page, read(page))
+
+        # mdBook folds only pages, so each section of the index becomes a page, with those that it lists below it.
+        lines = ["# Summary", *map(self.book.entry, self.book.first_pages)]
+        listed = list(self.book.first_pages)
+        for section in read(self.book.index).split("\n## ")[1:]:
+            heading = section.partition("\n")[0]
+            part = Path("parts", heading.lower().replace(" ", "-") + ".md")
+            self.write_page(part, self.book.index, f"# {section}")
+
+            lines.append(f"- [{heading}]({part})")
+            for indent, page in listed_pages(self.book, section):
+                lines.append(f"  {indent}- {self.book.entry(page)}")
+                listed.append(page)
+
+        lines += [f"- {self.book.entry(page)}" for page in pages if page not in listed]
+        (self.folder / "SUMMARY.md").write_text("\n".join(lines) + "\n")
 
 
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit("usage: stage.py FOLDER")
 
-    folder = Path(sys.argv[1])
-    pages = copy_reachable_files(folder)
-    (folder / "SUMMARY.md").write_text(table_of_contents(pages))
+    books = assign_pages()
+    for book in (MANUAL, DEVELOPERS):
+        Stage(book, Path(sys.argv[1], book.name, "src"), books).write()
 
 
 if __name__ == "__main__":

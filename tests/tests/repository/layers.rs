@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
-/// The allowed dependencies of each crate outside the server, as ARCHITECTURE.md shows them.
+/// The allowed dependencies of each crate outside the server, as docs/internals/code-map.md shows them.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("kms-domain", &["kms-policy"]),
     ("kms-policy", &[]),
@@ -178,7 +178,7 @@ fn crate_dependencies_match_the_architecture() {
         .collect();
     assert_eq!(
         members, known,
-        "a crate was added or removed: update ARCHITECTURE.md and ALLOWED"
+        "a crate was added or removed: update docs/internals/code-map.md and ALLOWED"
     );
     for (name, allowed) in ALLOWED {
         let edges: BTreeSet<&str> = dependencies[*name]

@@ -20,7 +20,9 @@ const MANUAL: [&str; 6] = [
 const MANUAL_EXTENSIONS: [&str; 4] = ["md", "toml", "yaml", "yml"];
 
 /// The parts of the manual that may name feature levels and earlier releases.
-const PAGES_WITH_HISTORY: [&str; 4] = [
+const PAGES_WITH_HISTORY: [&str; 5] = [
+    // The index lists the page of each release.
+    "docs/README.md",
     "docs/internals",
     "docs/operations/upgrades.md",
     "docs/upgrades",
