@@ -53,7 +53,17 @@ fn leading_state(shared: &Shared) -> Option<Arc<State>> {
 
 /// Queues changes for each site, from the moment at which it is known to accept parcels.
 async fn update_recipients(shared: &Shared, state: &State) {
-    let was_recipient = |peer: &PeerRegion| state.exchanges().any(|row| row.peer == peer.name);
+    // A site may have been restored at a lower level, and an exchange tells the state machine that it has this one.
+    let row_of = |peer: &PeerRegion| state.exchanges().find(|row| row.peer == peer.name);
+    let was_recipient =
+        |peer: &PeerRegion| row_of(peer).is_some_and(|row| row.incarnation == peer.incarnation);
+    let awaits_level = |peer: &PeerRegion| {
+        row_of(peer).is_some() && !was_recipient(peer) && shared.levels.of(peer).is_none()
+    };
+    if state.sites().any(|peer| awaits_level(peer)) {
+        return;
+    }
+
     let sites: Vec<RegionName> = state
         .sites()
         .filter(|peer| was_recipient(peer) || shared.levels.of(peer) >= Some(PARCELS_LEVEL))
