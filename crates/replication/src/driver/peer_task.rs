@@ -17,7 +17,7 @@ use super::back_off::BackOff;
 use super::board::{Entry, Failure, RECORD_FAILURES_MAX};
 use super::connection::Connections;
 use super::lag::LagSample;
-use super::schedule::{RecordResult, Schedule};
+use super::schedule::{FIRST_RECORDS_MAX, RecordResult, Schedule};
 use super::sending::{BatchResult, send_batch};
 use super::window::Window;
 use crate::ReplicationError;
@@ -25,9 +25,6 @@ use crate::peer_metrics::PeerMetrics;
 
 /// Log time that is further from the clock than this is not advancing.
 const LOG_TIME_OFFSET_MS_MAX: u64 = 60_000;
-
-/// The most records that wait to overtake the others. Further ones keep their place in the outbox.
-const FIRST_RECORDS_MAX: usize = 4_096;
 
 /// What the state machine's effects tell a peer's task.
 #[derive(Default)]

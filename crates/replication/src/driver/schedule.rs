@@ -23,6 +23,9 @@ const QUEUE_GRANTS_MAX: usize = 512;
 /// every key has been shipped after a failover.
 const QUEUE_OTHERS_MAX: usize = 4_096;
 
+/// Maximum records that wait to overtake the queue. Further ones keep their place in the outbox.
+pub(super) const FIRST_RECORDS_MAX: usize = 4_096;
+
 /// The next scan waits a millisecond for each such number of records that the last one did not find due.
 const SKIPPED_RECORDS_PER_MS: u64 = 1_000;
 
@@ -59,6 +62,8 @@ pub(crate) enum RecordResult {
 /// One peer's records that are queued, in flight or backing off.
 pub(crate) struct Schedule {
     queue: VecDeque<RecordId>,
+    /// The records that callers may be waiting for, oldest first.
+    first: VecDeque<RecordId>,
     in_flight: BTreeMap<RecordId, Flights>,
     pauses: BTreeMap<RecordId, Pause>,
     back_off: (Duration, Duration),
@@ -91,6 +96,7 @@ impl Schedule {
     pub(crate) fn new(back_off: (Duration, Duration)) -> Self {
         Self {
             queue: VecDeque::new(),
+            first: VecDeque::new(),
             in_flight: BTreeMap::new(),
             pauses: BTreeMap::new(),
             back_off,
@@ -114,10 +120,15 @@ impl Schedule {
             self.refill(state, peer, now);
         }
 
+        // Callers' records get only half of a batch, because the queue may have revocations too.
         let mut taken = Vec::new();
-        while taken.len() < keys_max
-            && let Some(key) = self.queue.pop_front()
-        {
+        while taken.len() < keys_max {
+            let is_callers_turn = taken.len() < keys_max.div_ceil(2) || self.queue.is_empty();
+            let first = self.first.pop_front_if(|_| is_callers_turn);
+            let Some(key) = first.or_else(|| self.queue.pop_front()) else {
+                break;
+            };
+
             // A record that was put back may be in the queue twice.
             if self.can_send(state, &key) {
                 let flights = self.in_flight.entry(key).or_default();
@@ -179,14 +190,11 @@ impl Schedule {
             .extend(ready.into_iter().take(others + QUEUE_GRANTS_MAX));
     }
 
-    /// Puts records at the front of the queue, if the peer still lacks them.
-    pub(crate) fn put_first(&mut self, state: &State, peer: &RegionName, records: Vec<RecordId>) {
-        for record in records.into_iter().rev() {
-            let has_room = self.queue.len() < 2 * QUEUE_KEYS_MAX;
-            if has_room && multi_region::is_still_due(state, peer, &record) {
-                self.queue.push_front(record);
-            }
-        }
+    /// Lets records overtake the queue, if the peer still lacks them.
+    pub(crate) fn put_first(&mut self, state: &State, peer: &RegionName, mut records: Vec<RecordId>) {
+        records.retain(|record| multi_region::is_still_due(state, peer, record));
+        self.first.extend(records);
+        self.first.truncate(FIRST_RECORDS_MAX);
     }
 
     /// Returns unsent records to the front of the queue, in their original order.

@@ -46,18 +46,18 @@ fn back_off_doubles_up_to_its_limit_and_resets() {
 }
 
 #[test]
-fn awaited_record_overtakes_the_queue() {
-    let source = source_with_dirty_keys(4);
+fn awaited_records_overtake_the_queue_in_their_order_but_leave_it_half() {
+    let source = source_with_dirty_keys(6);
     let (state, peer, now) = (source.state(), region_name("eu-west-1"), Instant::now());
     let mut schedule = Schedule::new(BACK_OFF);
-    assert_eq!(schedule.take(&state, &peer, now, 1), [key_name(0)]);
 
     // The second of these is not in the outbox.
-    schedule.put_first(&state, &peer, vec![key_name(3), key_name(9)]);
-    assert_eq!(
-        schedule.take(&state, &peer, now, 9),
-        [key_name(3), key_name(1), key_name(2)]
-    );
+    schedule.put_first(&state, &peer, vec![key_name(5), key_name(9)]);
+    schedule.put_first(&state, &peer, vec![key_name(4)]);
+    for batch in [[5, 0], [4, 1], [2, 3]] {
+        assert_eq!(schedule.take(&state, &peer, now, 2), batch.map(key_name));
+    }
+    assert!(schedule.take(&state, &peer, now, 2).is_empty());
 }
 
 #[test]
