@@ -6,8 +6,10 @@ use std::sync::atomic::Ordering;
 
 use kms_crypto::region::RegionVerifyingKey;
 use kms_domain::messages::{AnyOutcome, AnyShipment, any_outcome, any_receipt, receive_record};
+use kms_domain::model::command::SettleLoss;
 use kms_domain::model::multi_region::{AcceptOutcome, Shipment, ShipmentBody};
 use kms_domain::model::rows::PeerRegion;
+use kms_domain::state::ClaimStatus;
 use kms_domain::{Command, KmsError, Proposal, State};
 use kms_proto::internal::replication::v1 as pb;
 use kms_raft::{decode_sealed_shipment, encode_receipt};
@@ -187,6 +189,17 @@ impl Call {
             })?;
         };
         PeerMetrics::of(&self.peer.name).received(outcome_name(&outcome));
+
+        // The leader does not claim a key that seems unchanged. Its successor may have rotated it, though.
+        if let AnyShipment::Key(Shipment { key, .. }) = shipment
+            && outcome.is_refusal()
+            && state.key(key).is_some_and(|held| {
+                state.can_rejoin_unchanged(held) && state.claim_status(held) == ClaimStatus::NotStarted
+            })
+        {
+            let claim = Command::SettleLoss(SettleLoss { keys: vec![*key] });
+            drop(self.region.propose(self.proposal(claim), self.deadline).await);
+        }
         Ok((state, outcome))
     }
 
