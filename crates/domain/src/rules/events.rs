@@ -1,5 +1,6 @@
 //! Derives the [`KeyEvent`]s of a log entry from the rows that it changed, so all nodes derive the same ones.
 
+use crate::feature_level::REJOINING_LEVEL;
 use crate::model::key::{Key, Material};
 use crate::model::key_event::{KeyEvent, KeyEventKind};
 use crate::model::rows::{Row, RowChange};
@@ -64,7 +65,8 @@ fn update(state: &State, proposal: &Proposal, before: &Key, after: &Key) -> Opti
         .zip(after.multi_region.as_deref())?;
 
     // Callers do not see the primary role of a protected key, and a failback moves that of every key twice.
-    let has_moved = old.epoch.region != new.epoch.region && after.owner().is_none();
+    let is_hidden = after.owner().is_some() && state.has_level(REJOINING_LEVEL);
+    let has_moved = old.epoch.region != new.epoch.region && !is_hidden;
     let differs = has_moved
         || before.enabled != after.enabled
         || before.deletion.is_some() != after.deletion.is_some()
