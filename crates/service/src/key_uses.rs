@@ -109,8 +109,14 @@ impl Service {
     async fn uses_at_partners(&self, keys: &[KeyName], wait: Duration) -> FoundUses {
         let view = self.node.view();
         let state = &view.state;
-        let owners = keys.iter().filter_map(|name| state.key(name)?.owner());
-        let sites = BTreeSet::from_iter(self.stand_in.regions.iter().chain(owners));
+
+        // Two partners of a protected key's owner need not be each other's.
+        let holders = keys.iter().filter_map(|name| {
+            let key = state.key(name)?;
+            let replicas = key.multi_region.as_ref()?.replicas.keys();
+            Some(replicas.chain([key.owner()?]))
+        });
+        let sites = BTreeSet::from_iter(self.stand_in.regions.iter().chain(holders.flatten()));
         let mut partners = BTreeSet::from_iter(state.without_retired(sites));
         partners.remove(&self.region);
 
