@@ -155,8 +155,14 @@ impl AdminCall {
         let store = changed.state().existing_proxy_store(&request.store)?;
 
         // A client repeats a request whose response was lost. An error would leave a credential whose secret nobody has.
-        let mut newest_first = store.credentials.iter().rev();
-        let Some(added) = newest_first.find(|stored| self.has_added(stored)) else {
+        let added = store.credentials.iter().rfind(|stored| {
+            if self.call.request_id.is_some() {
+                self.has_added(stored)
+            } else {
+                stored.access_key_id == id
+            }
+        });
+        let Some(added) = added else {
             return Err(KmsError::AlreadyExists(format!(
                 "the credential that this request added to proxy store {} has been removed; add another with a new \
                  request id",
