@@ -64,9 +64,13 @@ pub(super) async fn deliver(shared: Arc<Shared>, peer: RegionName) {
         if let Some((state, exchange)) = exchange_with(&shared, &peer)
             && shared.responds(&peer)
         {
+            // A returning site refuses records for a while, so waiting for the outbox would only delay the change.
+            let is_returning = state.is_lost(&peer) || state.backlog(&peer).refused > 0;
+
             let outcome = match state.queued_changes(&peer, 0).next() {
                 Some(oldest)
-                    if state.has_unshipped_changes(&peer)
+                    if is_returning
+                        || state.has_unshipped_changes(&peer)
                         || waiting.time_of(oldest.number, &exchange) >= DELIVER_AFTER =>
                 {
                     deliver_all(&shared, &state, &exchange).await
