@@ -97,6 +97,9 @@ pub(crate) enum Failure {
     /// No site that responds knows what a report is about. There is a line for each of the others.
     #[error("no site that responds can answer this\n{}", .0.join("\n"))]
     Unanswered(Vec<String>),
+    /// A report was printed as CSV, but has gaps.
+    #[error("the export is incomplete, and its last rows say what is missing")]
+    ExportIncomplete,
     /// A rotation has not ended in time, or no node serves.
     #[error("{0}")]
     RotationWaiting(String),
@@ -224,6 +227,7 @@ impl Failure {
             | Self::NotYet(_)
             | Self::Unconfirmed(_)
             | Self::Unanswered(_)
+            | Self::ExportIncomplete
             | Self::RotationWaiting(_)
             | Self::NodeNotReady(_)
             | Self::BackupNotStored(_)
@@ -310,7 +314,7 @@ Self::Service {
             } => Some(advice_for_unknown_outcome(*repeat, invocation_id)),
             Self::SetupTimedOut(_) | Self::SetupUntrusted(_) | Self::Unconfirmed(_) => None,
             Self::NotYet(_) => Some("run `kmsctl replication status` to see what is pending".to_owned()),
-            Self::Unanswered(_) | Self::RotationWaiting(_) | Self::NodeNotReady(_) => {
+            Self::Unanswered(_) | Self::ExportIncomplete | Self::RotationWaiting(_) | Self::NodeNotReady(_) => {
                 Some("run `kmsctl status` to see what to do".to_owned())
             }
             Self::KeyStoreNotConnected(_) => Some(

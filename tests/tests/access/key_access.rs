@@ -178,7 +178,7 @@ fn only_auditors_and_operators_may_ask(cluster: &Cluster, key: &str) -> anyhow::
     auditor.fail(
         &format!("policy access --as {}", user_arn("absent")),
         3,
-        "is not the ARN",
+        "no such user",
     )?;
     auditor.fail(
         &format!("policy access {key} --action Encrpyt"),

@@ -30,6 +30,8 @@ pub(crate) struct Report<'c> {
     member: &'static str,
     columns: &'c [Column],
     has_rows: bool,
+    /// What the report lacks because of `--limit`.
+    truncation: Option<&'static str>,
 }
 
 impl<'c> Report<'c> {
@@ -51,6 +53,7 @@ impl<'c> Report<'c> {
             member,
             columns,
             has_rows: false,
+            truncation: None,
         })
     }
 
@@ -88,9 +91,28 @@ impl<'c> Report<'c> {
         }
     }
 
+    /// Says whether the report has stopped at its limit, and what it then lacks. JSON gets the member `Truncated`.
+    pub(crate) fn limit(&mut self, is_truncated: bool, missing: &'static str) -> Map<String, Value> {
+        self.truncation = is_truncated.then_some(missing);
+        Map::from_iter([("Truncated".to_owned(), is_truncated.into())])
+    }
+
+    /// Like [`Self::end`], but CSV with gaps fails. A script redirects it to a file, and checks only the exit status.
+    pub(crate) fn finish(self, gaps: &[String], more: Map<String, Value>) -> Result<(), Failure> {
+        let fails = self.form == Form::Csv && !gaps.is_empty();
+        self.end(gaps, more)?;
+        if fails {
+            return Err(Failure::ExportIncomplete);
+        }
+        Ok(())
+    }
+
     /// Ends the report. `gaps` are sentences that name what it does not cover, such as a site that is down. JSON has
-    /// them as `Gaps`, beside the members of `more`. The other forms print them to standard error.
-    pub(crate) fn finish(self, gaps: &[String], mut more: Map<String, Value>) -> Result<(), Failure> {
+    /// them as `Gaps`, beside the members of `more`. The other forms print them to standard error, and CSV also as rows.
+    pub(crate) fn end(self, gaps: &[String], mut more: Map<String, Value>) -> Result<(), Failure> {
+        let missing = gaps.iter().map(String::as_str).chain(self.truncation);
+        let missing: Vec<String> = missing.map(|gap| format!("incomplete: {gap}")).collect();
+
         match self.form {
             Form::Json => {
                 more.insert("Gaps".to_owned(), gaps.into());
@@ -103,14 +125,28 @@ impl<'c> Report<'c> {
                 return print_text(&format!("{start}],{}", members.trim_start_matches('{')));
             }
             Form::Table if !self.has_rows => print_text(&list(&[], self.columns))?,
-            Form::Csv if !self.has_rows => print_bytes(self.csv_start().as_bytes())?,
-            Form::Table | Form::Csv => {}
+            Form::Table => {}
+            Form::Csv => print_bytes(self.csv_end(&missing).as_bytes())?,
         }
 
-        for gap in gaps {
-            print_stderr(&format!("incomplete: {gap}"));
+        for line in &missing {
+            print_stderr(line);
         }
         Ok(())
+    }
+
+    /// Returns a row for each of `notes`, with all columns, because some parsers reject a shorter one.
+    fn csv_end(&self, notes: &[String]) -> String {
+        let mut text = if self.has_rows {
+            String::new()
+        } else {
+            self.csv_start()
+        };
+        for note in notes {
+            let cells = std::iter::once(note.as_str()).chain(std::iter::repeat(""));
+            add_csv_line(&mut text, cells.take(self.columns.len()));
+        }
+        text
     }
 
     fn json_start(&self) -> String {
@@ -146,8 +182,31 @@ fn add_csv_line(text: &mut String, cells: impl Iterator<Item = impl AsRef<str>>)
 
 #[cfg(test)]
 mod tests {
-    use super::{Row, add_csv_line};
+    use super::*;
+    use crate::exit_code::ExitCode;
     use serde_json::json;
+
+    #[test]
+    fn csv_with_gaps_names_them_and_fails() {
+        let report = |csv| {
+            Report::new(
+                Format::Table,
+                ReportArgs { csv },
+                "Rows",
+                &[("A", "/A"), ("B", "/B")],
+            )
+            .unwrap()
+        };
+        let gaps = ["a site is down".to_owned()];
+        assert_eq!(
+            report(true).csv_end(&gaps),
+            "\u{feff}\"A\",\"B\"\r\n\"a site is down\",\"\"\r\n"
+        );
+
+        let failure = report(true).finish(&gaps, Map::new()).unwrap_err();
+        assert_eq!(failure.exit_code(), ExitCode::Unavailable);
+        assert!(report(false).finish(&gaps, Map::new()).is_ok());
+    }
 
     #[test]
     fn csv_quotes_text_and_defuses_formulas() {

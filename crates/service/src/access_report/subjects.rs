@@ -83,7 +83,8 @@ impl<'s> Subject<'s> {
             .or_else(|| in_arn.unwrap_or(name).parse().ok());
         let account = account.ok_or_else(|| {
             KmsError::NotFound(format!(
-                "{name:.256} is not the ARN or id of a user, role, session or account."
+                "There is no such user, role or account: {name:.256}. Give its ID, or an ARN such as \
+                 arn:aws:iam::ACCOUNT:user/NAME: see `kmsctl policy access --help`."
             ))
         })?;
 

@@ -82,6 +82,14 @@ async fn key_access_covers_or_names_each_site_through_disasters() -> anyhow::Res
         )
         .await?;
 
+    scene
+        .expect(
+            "policy access alias/orders --csv",
+            6,
+            "\"incomplete: us-east-1 has not answered",
+        )
+        .await?;
+
     // Only the lost site could know this alias, so the command must not say that there is none.
     let (status, printed) = scene.kmsctl("alice", "policy access alias/unknown").await?;
     ensure!(

@@ -81,14 +81,17 @@ impl Revoke {
             None => Box::pin(leak.trace(session)).await?,
         };
         report.rows(&trace.rows())?;
-        report.finish(&Vec::from_iter(trace.gaps.iter().cloned()), Map::new())?;
+        let gaps = Vec::from_iter(trace.gaps.iter().cloned());
+        if self.dry_run {
+            return report.finish(&gaps, Map::new());
+        }
+        report.end(&gaps, Map::new())?;
 
         let id = &self.access_key_id;
         let working = trace
             .descendants()
             .filter(|each| each.id != *id && each.may_work());
         match working.count() {
-            _ if self.dry_run => Ok(()),
             0 if trace.is_complete() => Ok(()),
             0 => Err(Failure::PartlyDone(format!(
                 "{id} is blocked, but the result is incomplete. If a site is down, repeat the command when it responds"

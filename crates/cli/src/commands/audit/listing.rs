@@ -1,7 +1,7 @@
 //! Prints audit events, or their summary by caller.
 
 use clap::Args;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::activity::Callers;
 use super::record::Record;
@@ -11,6 +11,8 @@ use crate::output::{self, Column, Format};
 
 /// The most rows that are printed together.
 const PAGE_ROWS: usize = 1_000;
+
+const TRUNCATION: &str = "there may be older events: raise --limit to see them";
 
 const EVENTS: &[Column] = &[
     ("TIME", "/Time"),
@@ -96,23 +98,21 @@ impl Listing {
 
     /// Ends the output. `is_truncated` means that the search has stopped at its limit.
     pub(super) fn finish(self, gaps: &[String], is_truncated: bool) -> Result<(), Failure> {
-        let more = Map::from_iter([("Truncated".to_owned(), is_truncated.into())]);
-        match self {
-            Self::Lines => gaps.iter().for_each(|gap| print_gap(gap)),
-            Self::Events(mut report, rows) => {
-                report.rows(&rows)?;
-                report.finish(gaps, more)?;
+        let (mut report, rows) = match self {
+            Self::Lines => {
+                let missing = gaps.iter().map(String::as_str);
+                missing
+                    .chain(is_truncated.then_some(TRUNCATION))
+                    .for_each(print_gap);
+                return Ok(());
             }
-            Self::Callers(mut report, callers) => {
-                report.rows(&callers.into_rows())?;
-                report.finish(gaps, more)?;
-            }
-        }
+            Self::Events(report, rows) => (report, rows),
+            Self::Callers(report, callers) => (report, callers.into_rows()),
+        };
 
-        if is_truncated {
-            output::print_stderr("there may be older events: raise --limit to see them");
-        }
-        Ok(())
+        report.rows(&rows)?;
+        let more = report.limit(is_truncated, TRUNCATION);
+        report.finish(gaps, more)
     }
 }
 

@@ -12,8 +12,8 @@ use self::merge::Merge;
 use self::row::{EncodedRow, decode};
 use crate::commands::audit::sites::Sites;
 use crate::failure::Failure;
-use crate::output::Column;
 use crate::output::report::{Report, ReportArgs};
+use crate::output::{Column, Format, print_stderr};
 use crate::session::Session;
 
 /// The rows that a table prints under one heading.
@@ -72,6 +72,9 @@ impl Access {
 
         // Another thread prints each page while the sites compute the next.
         let mut next = merge.next_rows(TABLE_ROWS).await;
+        if next.is_none() && session.format() == Format::Table {
+            print_stderr("no access was found");
+        }
         while let Some(rows) = next {
             let printing = tokio::task::spawn_blocking(move || print(&mut report, &rows).map(|()| report));
             next = merge.next_rows(TABLE_ROWS).await;

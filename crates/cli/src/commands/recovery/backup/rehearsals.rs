@@ -4,7 +4,7 @@ use clap::Args;
 use kms_proto::REHEARSAL_EVENT;
 use kms_proto::admin::v1::AuditFilter;
 use prost_types::Timestamp;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::commands::audit::merged::MergedSearch;
 use crate::commands::audit::sites::Sites;
@@ -69,15 +69,14 @@ impl Rehearsals {
         let mut report = Report::new(session.format(), self.report, "Rehearsals", columns)?;
 
         let all_regions = !session.selects_context_or_node();
-        let mut history = History::find(session, all_regions, self.since, self.limit).await?;
-        if history.is_truncated {
-            history
-                .gaps
-                .push("there may be older rehearsals: raise --limit to see them".to_owned());
-        }
+        let history = History::find(session, all_regions, self.since, self.limit).await?;
 
         report.rows(&history.rows)?;
-        report.finish(&history.gaps, Map::new())
+        let more = report.limit(
+            history.is_truncated,
+            "there may be older rehearsals: raise --limit to see them",
+        );
+        report.finish(&history.gaps, more)
     }
 }
 
