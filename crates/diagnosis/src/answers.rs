@@ -71,6 +71,9 @@ pub struct StandIn {
     pub region: String,
     /// Whether the callers reach it: it has received their calls, or their balancer checks it and responds.
     pub serving: bool,
+    /// Whether a load balancer of those callers checks it. Without one, only the callers that know its endpoint reach it.
+    #[serde(skip)]
+    pub has_balancer: bool,
 }
 
 /// An answer without its question.

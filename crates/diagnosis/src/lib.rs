@@ -12,6 +12,7 @@
 
 mod answers;
 mod catalog;
+mod heartbeats;
 mod layout;
 mod observation;
 mod plan;
@@ -26,6 +27,7 @@ mod upgrade;
 
 pub use answers::{Answer, Outcome, Question, StandIn};
 pub use catalog::ProblemKind;
+pub use heartbeats::contexts_with_stale_heartbeats;
 pub use layout::{RegionLayout, layout};
 pub use observation::{
     ContextObservation, HttpEndpoint, NodeError, NodeObservation, Observations, OwnCertificate,

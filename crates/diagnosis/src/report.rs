@@ -82,6 +82,9 @@ pub struct RegionSummary {
     pub answers: Vec<Answer>,
     /// The region that stands in for this one. `None` unless this one is down.
     pub stand_in: Option<StandIn>,
+    /// Whether another site is counting down to an automatic failover from this one, which nothing blocks.
+    #[serde(skip)]
+    pub is_failover_scheduled: bool,
     /// The time since a load balancer last checked a node.
     pub balancer_check_age_s: Option<u64>,
     /// The endpoints for AWS clients in the region's contexts.

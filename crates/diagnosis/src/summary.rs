@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::plan::automatic::reported_step;
 use crate::report::worst;
 use crate::topology::{Region, Topology};
 use crate::{AuditState, DiskState, Problem, ProblemKind, RegionSummary, answers, rules};
@@ -66,6 +67,8 @@ pub(crate) fn summarize(topology: &Topology<'_>, region: &Region<'_>, problems: 
         witness: topology.is_witness(region),
         answers: answers::answer(topology, region, &problems),
         stand_in,
+        is_failover_scheduled: reported_step(topology, region)
+            .is_some_and(|(_, step)| !step.is_failback && step.due_in_s.is_some() && step.obstacle.is_none()),
         balancer_check_age_s: answers::balancer_check_age_ms(region).map(|ms| ms / 1_000),
         http_endpoints: answers::http_endpoints(topology, region),
         seal_providers: BTreeSet::from_iter(seals.map(|seal| seal.provider.clone()))

@@ -4,10 +4,12 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 use kms_local_cluster::cluster::THREE_REGIONS;
 use kms_local_cluster::cluster::{Binaries, Cluster, Endpoint, Plan};
+use kms_local_cluster::forming::READY_WITHIN;
 use kms_local_cluster::names::NodeName;
+use kms_local_cluster::wait::until;
 use kms_local_cluster::{demo, hsm};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 /// The default number of nodes in each region.
@@ -190,7 +192,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 "Started {name}. The nodes use it again within a few seconds."
             ))
         }
-        Command::Demo => demo::run(&Cluster::open(&state, binaries)?, &mut std::io::stdout()).await,
+        Command::Demo => demo::run(&Cluster::open(&state, binaries)?, &mut Output).await,
         Command::Down => {
             let cluster = Cluster::open(&state, binaries)?;
             cluster.stop_all()?;
@@ -239,6 +241,7 @@ async fn up(cluster: &Cluster, with_demo: bool) -> anyhow::Result<()> {
         )
     })?;
 
+    form_council(cluster).await?;
     cluster.create_aws_profiles().await?;
     if cluster.has_hsms() {
         let store = cluster.connect_key_store().await?;
@@ -247,15 +250,31 @@ async fn up(cluster: &Cluster, with_demo: bool) -> anyhow::Result<()> {
     print_line("All nodes are serving, and the AWS profiles are ready.\n")?;
 
     if with_demo {
-        demo::run(cluster, &mut std::io::stdout()).await?;
+        demo::run(cluster, &mut Output).await?;
     }
     print_line(&demo::next_steps(cluster))
+}
+
+/// Forms the council of a cluster that has several regions and none yet.
+async fn form_council(cluster: &Cluster) -> anyhow::Result<()> {
+    let [region, _, ..] = cluster.regions() else {
+        return Ok(());
+    };
+
+    until("the council to form", READY_WITHIN, || async {
+        let status = cluster.status(&cluster.leader(region).await?).await?;
+        if status.health.context("no health report")?.council_resolution == 0 {
+            cluster.kmsctl(&["-c", region, "council", "form"])?;
+        }
+        Ok(())
+    })
+    .await
 }
 
 async fn status(cluster: &Cluster) -> anyhow::Result<()> {
     let mut text = format!(
         "{:<20} {:>8} {:<9} {:>6} {:>10} {:<18} {}\n",
-        "NODE", "PID", "ROLE", "TERM", "APPLIED", "STATE HASH", "CLIENT ENDPOINT"
+        "NODE", "PID", "ROLE", "TERM", "APPLIED", "STATE HASH", "AWS ENDPOINT"
     );
     for node in cluster.nodes() {
         let pid = cluster
@@ -279,7 +298,7 @@ async fn status(cluster: &Cluster) -> anyhow::Result<()> {
                 )
             }
         };
-        let endpoint = cluster.address(&node, Endpoint::Client);
+        let endpoint = cluster.address(&node, Endpoint::Http);
         text += &format!(
             "{:<20} {pid:>8} {role:<9} {term:>6} {applied:>10} {hash:<18} {endpoint}\n",
             node.to_string()
@@ -332,7 +351,26 @@ fn binaries(folder: Option<PathBuf>) -> anyhow::Result<Binaries> {
 }
 
 fn print_line(text: &str) -> anyhow::Result<()> {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{text}")?;
+    writeln!(Output, "{text}")?;
     Ok(())
+}
+
+/// Standard output. A reader that leaves early, such as `head`, must not leave the cluster half started.
+struct Output;
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        ignore_closed_pipe(io::stdout().write_all(bytes)).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        ignore_closed_pipe(io::stdout().flush())
+    }
+}
+
+fn ignore_closed_pipe(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
 }

@@ -2,6 +2,7 @@
 
 mod inventory;
 mod key_access;
+mod no_council;
 mod scene;
 mod who_did;
 

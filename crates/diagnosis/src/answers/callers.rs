@@ -23,7 +23,20 @@ pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     match stand_in(topology, region) {
         Some(StandIn {
             region,
+            serving,
+            has_balancer: false,
+        }) => (
+            if serving {
+                Outcome::Partial
+            } else {
+                Outcome::Unknown
+            },
+            format!("point its applications at {region}, because no load balancer does"),
+        ),
+        Some(StandIn {
+            region,
             serving: true,
+            ..
         }) => (
             // Only the region that is down knows which of its keys have no copy.
             Outcome::Partial,
@@ -32,15 +45,16 @@ pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
         Some(StandIn {
             region,
             serving: false,
+            ..
         }) => (
             Outcome::Unknown,
             format!("{region} can stand in, but nothing shows that callers reach it"),
         ),
         None if topology.others(region).into_iter().any(is_unchecked) => (
             Outcome::Unknown,
-            "no region that was checked stands in".to_owned(),
+            "no region that was checked serves its callers".to_owned(),
         ),
-        None => (Outcome::Unsafe, "no stand-in serves its callers".to_owned()),
+        None => (Outcome::Unsafe, "no partner serves its callers".to_owned()),
     }
 }
 
@@ -75,10 +89,10 @@ pub(super) fn lose_node(topology: &Topology<'_>, region: &Region<'_>) -> Verdict
     }
 
     let reason = if serving == voters {
-        format!("the region has {}", count(voters, "voter"))
+        format!("the region has {}", count(voters, "node"))
     } else {
         format!(
-            "{serving} of {voters} voters {}",
+            "{serving} of {voters} nodes {}",
             plural(serving, "serves", "serve")
         )
     };
@@ -107,11 +121,11 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
             region.stands_in_for(other) && other.nodes.is_empty() && topology.is_up(other)
         };
         if topology.others(region).into_iter().any(is_unchecked) {
-            return unknown("its stand-in was not checked");
+            return unknown("its partner was not checked");
         }
         return (
             Outcome::Unsafe,
-            "applications stop (no stand-in is ready)".to_owned(),
+            "applications stop (no partner is ready)".to_owned(),
         );
     }
     let Some(mut doubts) = doubts(region, &partners) else {
@@ -158,7 +172,7 @@ pub(super) fn lose_region(topology: &Topology<'_>, region: &Region<'_>) -> Verdi
 /// The region that would receive the calls for `region`, preferably one that does so now.
 pub(crate) fn stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<StandIn> {
     let endpoints = http_endpoints(topology, region);
-    let has_balancer = endpoints
+    let reaches_balancer = endpoints
         .iter()
         .any(|endpoint| endpoint.problem.is_none() && !is_node(region, endpoint));
 
@@ -166,12 +180,14 @@ pub(crate) fn stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<S
         let has_calls = partner
             .node_health()
             .any(|(_, health)| health.standing_in_for.contains(&region.name));
+        let has_balancer = is_checked(partner, region);
         StandIn {
             region: partner.name.clone(),
-            serving: has_calls || (has_balancer && is_checked(partner, region)),
+            serving: has_calls || (reaches_balancer && has_balancer),
+            has_balancer,
         }
     });
-    candidates.min_by_key(|candidate| !candidate.serving)
+    candidates.min_by_key(|candidate| (!candidate.serving, !candidate.has_balancer))
 }
 
 /// The time since a balancer last checked any node of the region.

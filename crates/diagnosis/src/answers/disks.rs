@@ -23,7 +23,7 @@ pub(super) fn answer(region: &Region<'_>, problems: &[&Problem]) -> Verdict {
         .iter()
         .any(|problem| problem.code == ProblemKind::RestoreUnproved);
     let proof = match proof_age_s(region) {
-        Some(age_s) if !is_unproved => format!("; proved {} ago", short_duration(age_s)),
+        Some(age_s) if !is_unproved => format!("; restore tested {} ago", short_duration(age_s)),
         _ => String::new(),
     };
 

@@ -157,11 +157,27 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
         let Some(by) = sites.min_by_key(|other| !topology.is_preferred(other)) else {
             return self.refound(peers);
         };
-        let members = by.peers().filter(|peer| peer.council_member).count() + 1;
+
+        let has_council = |other: &Region<'_>| {
+            other
+                .health
+                .as_ref()
+                .is_some_and(|health| health.council_resolution > 0)
+        };
+        let is_first_council = !has_council(region) && !peers.iter().any(|other| has_council(other));
+        if is_first_council {
+            self.form_council(by, peers);
+        }
+
+        let members = by
+            .peers()
+            .filter(|peer| is_first_council || peer.council_member)
+            .count()
+            + 1;
         let voting = peers.iter().filter(|other| {
             let is_member = by
                 .peer(&other.name)
-                .is_none_or(|peer| peer.council_member && !peer.lost);
+                .is_none_or(|peer| is_first_council || (peer.council_member && !peer.lost));
             is_voter(other) && is_member
         });
 
@@ -171,6 +187,23 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
             by.name
         );
         self.add(Action::Readmit { by: by.name.clone() }, decision, description);
+    }
+
+    /// Plans the first council, which needs the vote of every region. A fenced region can give that vote.
+    fn form_council(&mut self, by: &Region<'_>, peers: &[&Region<'_>]) {
+        let Self { topology, region, .. } = *self;
+        let name = &region.name;
+
+        for other in peers {
+            if other.nodes.is_empty() && !topology.is_up(other) {
+                self.by_hand(format!(
+                    "Start {}. {name} can rejoin only once there is a council, and forming it needs every region.",
+                    other.name
+                ));
+            }
+        }
+        let description = format!("Form the council, which {name} needs in order to rejoin.");
+        self.add(Action::FormCouncil { by: by.name.clone() }, None, description);
     }
 
     /// Plans for a region that no site can readmit. A witness then waits, and the first site acts for all.

@@ -44,6 +44,11 @@ pub enum Action {
         /// The other region.
         with: String,
     },
+    /// Forms the first council, without which no region can be readmitted.
+    FormCouncil {
+        /// The site that proposes this.
+        by: String,
+    },
     /// Gives the region's seat in the council to its new incarnation.
     Readmit {
         /// The site that proposes this.

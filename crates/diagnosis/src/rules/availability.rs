@@ -158,18 +158,17 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
 fn unreachable_from_here(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Problem {
     let witnesses: Vec<&Region<'_>> = senders(links, |state| state == LinkState::Up);
     let summary = format!(
-        "This machine cannot reach a quorum of {}{}, but {} still {} it.",
+        "This machine cannot reach a quorum of {}{}, but it has answered the last heartbeat of {}.",
         region.name,
         first_failure(region),
         names(&witnesses),
-        plural(witnesses.len(), "reaches", "reach"),
     );
     let command = witnesses
         .first()
         .and_then(|from| topology.command(from, &["region", "peers"]));
     Problem::warning(ProblemKind::UnreachableFromHere, region, summary)
-        .effect("The region is up, but was not checked. Callers on your network may be cut off from it too.")
-        .advice("Do not fail over. Check your network, and admin_endpoints in kmsctl.toml.")
+        .effect("The region was not checked. Callers on your network may be cut off from it too.")
+        .advice("Do not fail over. Check your network and admin_endpoints in kmsctl.toml, and repeat this command.")
         .run("see the view of a peer", [command])
 }
 
@@ -297,9 +296,14 @@ fn suggest_failover(topology: &Topology<'_>, region: &Region<'_>, problem: Probl
     };
 
     if let Some((site, step)) = reported_step(topology, region).filter(|(_, step)| step.due_in_s.is_some()) {
+        let lead = if step.obstacle.is_none() {
+            "No command is needed. Unless"
+        } else {
+            "Unless"
+        };
         return problem
             .advice(format!(
-                "Unless the region returns, {}. For planned work, `kmsctl disaster suspend` prevents that.",
+                "{lead} the region returns, {}. For planned work, `kmsctl disaster suspend` prevents that.",
                 describe_automatic_step(site, step)
             ))
             .recover("fail over now", topology, failover.successor);
@@ -374,27 +378,34 @@ fn dependents(links: &[Link<'_, '_>]) -> String {
         return String::new();
     };
     let bound = if key_counts().any(|other| other != keys && other != 0) {
-        "At least "
+        "at least "
     } else {
         ""
     };
-    format!(
-        " {bound}{} and {} have no primary.",
-        count(keys, "key"),
-        count(accounts, "account")
-    )
+    let waiting = match (keys, accounts) {
+        (0, 0) => return String::new(),
+        (0, _) => count(accounts, "account"),
+        (_, 0) => count(keys, "key"),
+        _ => format!("{} and {}", count(keys, "key"), count(accounts, "account")),
+    };
+    format!(" Most changes to {bound}{waiting} must wait for it, or for a failover.")
 }
 
 /// The partner that is known to receive the calls for `region`, which must be down.
 pub(super) fn serving_stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<String> {
     let partner = stand_in(topology, region)?;
-    partner.serving.then_some(partner.region)
+    (partner.serving && partner.has_balancer).then_some(partner.region)
 }
 
 /// Describes the effect of a region's outage on its callers.
 pub(super) fn outage_effect(topology: &Topology<'_>, region: &Region<'_>) -> String {
     let name = &region.name;
     match stand_in(topology, region) {
+        Some(partner) if !partner.has_balancer => format!(
+            "No load balancer checks {0}, so applications of {name} fail until you give them the endpoint of {0}. \
+             They keep their region, access key and ARNs. Keys without a copy there are unavailable.",
+            partner.region
+        ),
         Some(partner) if partner.serving => format!(
             "{} stands in for {name}, and serves its callers. Only keys with a copy there work, and most changes \
              need {name} or a failover.",
@@ -402,7 +413,7 @@ pub(super) fn outage_effect(topology: &Topology<'_>, region: &Region<'_>) -> Str
         ),
         Some(partner) => format!(
             "{} can stand in for {name}, but nothing shows that callers reach it. Their requests fail unless a \
-             load balancer sends them there.",
+             load balancer sends them there. Keys without a copy there are unavailable.",
             partner.region
         ),
         None if topology.is_witness(region) => WITNESS_EFFECT.to_owned(),
@@ -421,7 +432,7 @@ fn still_working(topology: &Topology<'_>, region: &Region<'_>) -> String {
         String::new()
     } else {
         format!(
-            " Its keys still work in {} if they have a copy there.",
+            " Its keys still work in {} if they have a copy there. The others are unavailable.",
             names(&serving)
         )
     }

@@ -71,8 +71,9 @@ fn no_council(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     };
     let name = &region.name;
     let problem = |summary| {
-        Problem::warning(ProblemKind::NoCouncil, region, summary)
-            .effect("Callers are not affected now, but a region outside the council cannot fail over.")
+        Problem::warning(ProblemKind::NoCouncil, region, summary).effect(
+            "Callers are not affected now, but a region outside the council cannot fail over, or rejoin after a restore.",
+        )
     };
 
     if let Some(member) = others.iter().copied().find(has_council) {

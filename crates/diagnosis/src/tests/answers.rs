@@ -99,15 +99,10 @@ fn region_without_a_spare_voter_depends_on_its_stand_in() {
     expect(&world, LoseNode, Safe, "the same as losing the region");
 
     world.disconnect(EU);
-    expect(&world, LoseRegion, Unknown, "its stand-in was not checked");
+    expect(&world, LoseRegion, Unknown, "its partner was not checked");
 
     world.kill(EU);
-    expect(
-        &world,
-        LoseNode,
-        Unsafe,
-        "applications stop (2 of 3 voters serve)",
-    );
+    expect(&world, LoseNode, Unsafe, "applications stop (2 of 3 nodes serve)");
 }
 
 #[test]
@@ -191,14 +186,28 @@ fn outage_says_whether_a_stand_in_serves() {
     world.health(EU, |health| health.standing_in_for = vec![US.to_owned()]);
     expect(&world, Now, Partial, "serves its callers");
 
+    // Without a balancer, the calls are those of an operator, or of some of the applications.
+    world.health(EU, |health| health.balancer_check_age_ms = None);
+    expect(&world, Now, Partial, "point its applications at eu-west-1");
+    assert!(
+        diagnose(&world.0).problems[0]
+            .effect
+            .contains("fail until you give them the endpoint")
+    );
+
     world.restore(EU, "NOT_READMITTED");
-    expect(&world, Now, Unsafe, "no stand-in serves");
+    expect(&world, Now, Unsafe, "no partner serves");
 }
 
 #[test]
 fn no_key_is_lost_only_with_required_and_proved_backups() {
     let mut world = protected();
-    expect(&world, LoseDisks, Safe, "no used key is lost; proved 4m ago");
+    expect(
+        &world,
+        LoseDisks,
+        Safe,
+        "no used key is lost; restore tested 4m ago",
+    );
 
     world.health(US, |health| health.continuous_backup = None);
     expect(&world, LoseDisks, Partial, "backups are not required");

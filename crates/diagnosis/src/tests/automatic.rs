@@ -239,3 +239,21 @@ fn status_says_whether_and_when_a_site_fails_over() {
     assert_eq!(answer(&world), "eu-west-1 fails back in 42 seconds");
     world.expect(&[(Kind::FailoverPaused, Warning, US)]);
 }
+
+#[test]
+fn scheduled_failover_needs_no_command() {
+    let mut world = automatic();
+    world.kill(US);
+    assert!(!diagnose(&world.0).regions[0].is_failover_scheduled);
+
+    settings(&mut world, EU, |settings| {
+        settings.steps = vec![AutomaticStep {
+            region: US.to_owned(),
+            due_in_s: Some(42),
+            ..AutomaticStep::default()
+        }];
+    });
+    let report = diagnose(&world.0);
+    assert!(report.regions[0].is_failover_scheduled);
+    assert!(report.problems[0].advice.starts_with("No command is needed"));
+}

@@ -1,6 +1,23 @@
 //! A region that serves nothing, or cannot commit changes, is never reported as a mere warning.
 
 use super::{AP, EU, Failing, Kind, US, Warning, World, diagnose};
+use crate::contexts_with_stale_heartbeats;
+
+#[test]
+fn only_a_heartbeat_after_the_failed_query_vouches_for_a_region() {
+    let stale =
+        |world: &World, waited_ms| Vec::from_iter(contexts_with_stale_heartbeats(&world.0, waited_ms));
+    let mut world = World::healthy();
+    assert!(stale(&world, 0).is_empty());
+
+    // The peers last heard from the region 300 ms ago.
+    world.disconnect(US);
+    assert_eq!(stale(&world, 200), [AP, EU]);
+    assert!(stale(&world, 500).is_empty());
+
+    world.kill(US);
+    assert!(stale(&world, 0).is_empty());
+}
 
 #[test]
 fn nodes_without_quorum_outweigh_the_heartbeats_of_peers() {
@@ -37,6 +54,7 @@ fn each_stage_of_an_outage_names_the_serving_stand_in() {
     world.health(EU, |health| {
         health.stand_in_partners.insert(US.to_owned(), true);
         health.standing_in_for = vec![US.to_owned()];
+        health.balancer_check_age_ms = Some(400);
     });
 
     world.restore(US, "NOT_READMITTED");

@@ -11,12 +11,12 @@ fn dead_region_gets_one_problem_with_failover_command() {
     let problem = &report.problems[0];
     assert_eq!(
         problem.summary,
-        "us-east-1 has been unreachable for 4 minutes. 5 keys and 1 account have no primary."
+        "us-east-1 has been unreachable for 4 minutes. Most changes to 5 keys and 1 account must wait for it, or for a failover."
     );
     assert!(
         problem
             .effect
-            .ends_with("still work in eu-west-1 and ap-southeast-1 if they have a copy there.")
+            .ends_with("eu-west-1 and ap-southeast-1 if they have a copy there. The others are unavailable.")
     );
     assert_eq!(problem.commands, ["kmsctl -c eu-west-1 recover"]);
     assert_eq!(report.regions[0].region, US);

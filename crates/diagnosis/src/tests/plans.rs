@@ -148,3 +148,29 @@ fn restored_site_stays_fenced_while_another_region_cannot_be_queried() {
         assert!(!world.plan().contains(&(Action::Unfence, None)));
     }
 }
+
+#[test]
+fn missing_council_is_formed_before_the_readmission() {
+    let mut world = World::with_disks();
+    for region in [US, EU, AP] {
+        world.health(region, |health| {
+            health.council_resolution = 0;
+            health
+                .peers
+                .iter_mut()
+                .for_each(|peer| peer.council_member = false);
+        });
+    }
+    world.restore(US, "NOT_READMITTED");
+    for from in [EU, AP] {
+        world.view(from, US, |peer| peer.incarnation = "second".to_owned());
+    }
+
+    let plan = world.plan();
+    assert!(matches!(plan[0], (Action::FormCouncil { .. }, None)), "{plan:?}");
+    assert!(matches!(plan[1], (Action::Readmit { .. }, None)), "{plan:?}");
+
+    // The first council needs every vote.
+    world.kill(AP);
+    assert_eq!(world.plan()[0], (Action::ByHand, None));
+}

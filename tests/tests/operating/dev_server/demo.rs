@@ -1,7 +1,8 @@
 //! The demo of `scripts/local-cluster up`.
 
-use kms_harness::demo;
+use kms_harness::calls::kmsctl_json;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
+use kms_harness::{demo, programs};
 
 async fn run_demo(cluster: &TestCluster) -> anyhow::Result<String> {
     let mut output = Vec::new();
@@ -60,5 +61,26 @@ async fn demo_skips_failover_with_fewer_than_three_regions() -> anyhow::Result<(
         assert!(run_demo(&cluster).await?.contains("Skipping failover"));
         cluster.passed();
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn up_without_demo_forms_the_council_although_nobody_reads() -> anyhow::Result<()> {
+    let cluster = TestCluster::make("up", &THREE_REGIONS[..2], 1, |_| ()).await?;
+    let (reader, writer) = std::io::pipe()?;
+    drop(reader);
+
+    let status = programs::command(cluster.binaries().kmsd.with_file_name("local-cluster"))
+        .arg("--state")
+        .arg(cluster.folder())
+        .args(["up", "--no-demo"])
+        .stdout(writer)
+        .status()
+        .await?;
+    assert!(status.success());
+
+    let council = kmsctl_json(&cluster, THREE_REGIONS[0], &["council", "status"])?;
+    assert_eq!(council["Council"]["Resolution"], 1, "{council}");
+    cluster.passed();
     Ok(())
 }

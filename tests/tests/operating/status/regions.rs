@@ -55,10 +55,7 @@ async fn printed_commands_fail_over_and_readmit_a_lost_region() -> anyhow::Resul
     cluster.kill_all(&cluster.nodes_of(US))?;
     let fails_over = |problem: &Value| problem["Commands"].to_string().contains(" recover");
     let problem = expect_problem_where(&cluster, "region_unreachable", US, FAILING, fails_over).await?;
-    assert!(
-        problem["Summary"].to_string().contains("2 keys and "),
-        "{problem:#}"
-    );
+    assert!(problem["Summary"].to_string().contains("2 keys "), "{problem:#}");
     for command in ["region", "replication", "council", "disaster"] {
         let text = cluster.kmsctl(&["-c", AP, command, "status", "--timeout", "10s"])?;
         assert!(text.contains("FAILING us-east-1: region_unreachable"), "{text}");

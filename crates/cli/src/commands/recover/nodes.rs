@@ -281,7 +281,10 @@ impl Recovery<'_> {
         let (keys, nodes) = (count(keys, "key"), count(tested, "node"));
         say(
             self.session,
-            &format!("tested   {}: decrypted {keys} on {nodes}", site.name),
+            &format!(
+                "tested   {}: the stored material of {keys} is readable on {nodes}",
+                site.name
+            ),
         )
     }
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use kms_diagnosis::{Action, Decision, Step};
 use kms_proto::admin::v1::{
-    GetRegionIdentityRequest, LiftFenceRequest, ListRegionPairsRequest, PairRegionRequest,
-    PromoteAfterLossRequest, RefoundCouncilRequest, RemakeReplicasRequest, SettleLostRevocationsRequest,
+    FormCouncilRequest, GetRegionIdentityRequest, LiftFenceRequest, ListRegionPairsRequest,
+    PairRegionRequest, PromoteAfterLossRequest, RefoundCouncilRequest, RemakeReplicasRequest,
+    SettleLostRevocationsRequest,
 };
 use kms_text::count;
 
@@ -13,7 +14,7 @@ use super::Values;
 use super::run::Recovery;
 use super::sites::{Site, Survey};
 use crate::commands::audit::checking;
-use crate::commands::recovery::council::approval_instructions;
+use crate::commands::recovery::council::{approval_instructions, get_council};
 use crate::commands::recovery::failback::{self, KeySelection};
 use crate::commands::recovery::failover::{self, PROMOTION_TIMEOUT};
 use crate::commands::recovery::{disputes, lost_revocations};
@@ -40,11 +41,29 @@ impl Recovery<'_> {
                 pin(own()?, site(with)?).await?;
                 pin(site(with)?, own()?).await
             }
-            Action::Readmit { by } => {
-                let lost = vec![step.region.clone()];
-                self.declare_lost(step, site(by)?, lost, true).await
+            Action::FormCouncil { by } => {
+                let request = FormCouncilRequest {
+                    reason: self.arguments.reason.clone(),
+                };
+                let connection = site(by)?.session.admin_here(PROMOTION_TIMEOUT)?;
+                connection.call(request).await.map(drop)
             }
-            Action::FailOver { lost, to } => self.declare_lost(step, site(to)?, lost.clone(), false).await,
+            Action::Readmit { by } => {
+                let request = PromoteAfterLossRequest {
+                    lost: vec![step.region.clone()],
+                    readmits: true,
+                    although_it_answers: is_member_without_readmission(own()?, site(by)?).await?,
+                    ..Default::default()
+                };
+                self.declare_lost(step, site(by)?, request).await
+            }
+            Action::FailOver { lost, to } => {
+                let request = PromoteAfterLossRequest {
+                    lost: lost.clone(),
+                    ..Default::default()
+                };
+                self.declare_lost(step, site(to)?, request).await
+            }
             Action::Refound { without } => self.refound(own()?, without).await,
             Action::Unfence => {
                 let connection = own()?.session.admin_here(TIMEOUT)?;
@@ -63,18 +82,14 @@ impl Recovery<'_> {
         &self,
         step: &Step,
         site: &Site,
-        lost: Vec<String>,
-        readmits: bool,
+        request: PromoteAfterLossRequest,
     ) -> Result<(), Failure> {
-        let health = site.best.as_ref().and_then(|best| best.health.as_ref());
         let request = PromoteAfterLossRequest {
-            lost,
-            readmits,
             reason: self.arguments.reason.clone(),
             successor: Some(site.name.clone()),
-            expected_resolution: health.map(|health| health.council_resolution),
+            expected_resolution: site.health().map(|health| health.council_resolution),
             break_glass: (step.decision == Some(Decision::BreakGlass)).then(|| self.break_glass()),
-            ..Default::default()
+            ..request
         };
         let response = Box::pin(failover::promote(&site.session, request)).await?;
         await_second_operator(response.approval.as_deref())
@@ -210,6 +225,28 @@ impl Recovery<'_> {
     }
 }
 
+/// Whether the council was formed after `restored` got its incarnation, so that it is a member, but was never readmitted.
+///
+/// A node refuses to readmit a member, because that takes the roles of a region that may serve. This one cannot serve: it
+/// is fenced although it has the same resolutions as `proposer`, and the request fails if another has passed since.
+async fn is_member_without_readmission(restored: &Site, proposer: &Site) -> Result<bool, Failure> {
+    let (Some(best), Some(own), Some(proposers)) = (&restored.best, restored.health(), proposer.health())
+    else {
+        return Ok(false);
+    };
+    if own.fence_cause.as_deref() != Some("NOT_READMITTED")
+        || own.council_resolution != proposers.council_resolution
+    {
+        return Ok(false);
+    }
+
+    let council = get_council(&proposer.session.admin_here(TIMEOUT)?).await?;
+    let members = council.unwrap_or_default().members;
+    Ok(members
+        .iter()
+        .any(|member| member.region == restored.name && member.incarnation == best.incarnation))
+}
+
 async fn apply_revocations(site: &Site) -> Result<(), Failure> {
     let request = SettleLostRevocationsRequest {
         ids: Vec::new(),
@@ -236,8 +273,8 @@ async fn apply_revocations(site: &Site) -> Result<(), Failure> {
 }
 
 fn is_awaiting_decisions(site: &Site) -> bool {
-    let health = site.best.as_ref().and_then(|best| best.health.as_ref());
-    health.is_some_and(|health| health.undecided_revocations > 0)
+    site.health()
+        .is_some_and(|health| health.undecided_revocations > 0)
 }
 
 /// Makes `site` trust the present identity of `peer`. Addresses that an operator has pinned by choice are kept.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use hyper::Uri;
 use kms_diagnosis::{Observations, RegionLayout, Step, diagnose, layout};
-use kms_proto::admin::v1::RegionStatusResponse;
+use kms_proto::admin::v1::{NodeHealth, RegionStatusResponse};
 
 use crate::commands::status::collect;
 use crate::failure::Failure;
@@ -111,9 +111,12 @@ impl Site {
         }
     }
 
+    pub(super) fn health(&self) -> Option<&NodeHealth> {
+        self.best.as_ref()?.health.as_ref()
+    }
+
     pub(super) fn has_quorum(&self) -> bool {
-        let health = self.best.as_ref().and_then(|best| best.health.as_ref());
-        health.is_some_and(|health| health.has_quorum)
+        self.health().is_some_and(|health| health.has_quorum)
     }
 }
 

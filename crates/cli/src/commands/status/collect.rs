@@ -1,13 +1,17 @@
 //! Queries the nodes of all contexts concurrently.
 //!
-//! Each node gets one call, RegionStatus. It is served from the node's memory and leaves no audit record,
+//! The only call is RegionStatus. It is served from the node's memory and leaves no audit record,
 //! so it works without quorum and on a full disk.
 
 use std::time::Duration;
 
-use kms_diagnosis::{ContextObservation, NodeError, NodeObservation, Observations, OwnCertificate};
+use kms_diagnosis::{
+    ContextObservation, NodeError, NodeObservation, Observations, OwnCertificate,
+    contexts_with_stale_heartbeats,
+};
 use kms_setup::certificates::Certificate;
 use tokio::task::{JoinSet, LocalSet};
+use tokio::time::{Instant, sleep};
 
 use crate::commands::region::status::query_node;
 use crate::commands::setup::differences;
@@ -19,6 +23,10 @@ use crate::session::Session;
 
 /// The default time limit of each call. It is generous, because a busy node must not look like an outage.
 pub(in crate::commands) const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long to wait for the outcome of the peers' next heartbeat. A leader sends one every second, and a follower every five.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(8);
+const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Queries every context, or only the node of `--endpoint`. Fails only if the arguments select no context.
 pub(in crate::commands) async fn observe(session: &Session) -> Result<Observations, Failure> {
@@ -36,7 +44,40 @@ pub(in crate::commands) async fn observe(session: &Session) -> Result<Observatio
         .into_iter()
         .map(|(name, context)| observe_one(session, name, context));
     let observed = LocalSet::new().run_until(in_parallel(queries)).await;
-    Ok(observations(session, observed))
+
+    let mut observations = observations(session, observed);
+    Box::pin(await_heartbeats(session, &mut observations)).await;
+    Ok(observations)
+}
+
+/// Queries the peers of an unreachable region again, until their next heartbeat has shown whether it is up.
+async fn await_heartbeats(session: &Session, observations: &mut Observations) {
+    let failed_at = Instant::now();
+    let mut waited_ms = 0;
+    while failed_at.elapsed() < HEARTBEAT_WAIT_MAX {
+        let stale = contexts_with_stale_heartbeats(observations, waited_ms);
+        if stale.is_empty() {
+            return;
+        }
+
+        sleep(HEARTBEAT_POLL_INTERVAL).await;
+        waited_ms = u64::try_from(failed_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let queries = session
+            .config()
+            .contexts
+            .iter()
+            .filter(|(name, _)| stale.contains(*name))
+            .map(|(name, context)| observe_one(session, name, context));
+        for newer in LocalSet::new().run_until(in_parallel(queries)).await {
+            if let Some(older) = observations
+                .contexts
+                .iter_mut()
+                .find(|older| older.name == newer.name)
+            {
+                *older = newer;
+            }
+        }
+    }
 }
 
 /// Returns the future that queries the nodes of one context. It must run in a `LocalSet`.

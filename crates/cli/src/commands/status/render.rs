@@ -34,6 +34,10 @@ pub(in crate::commands) fn report(report: &Report) -> String {
 
     let plan = match report.plan.as_slice() {
         [] => String::new(),
+        steps if report.regions.iter().any(|region| region.is_failover_scheduled) => format!(
+            "The failover is automatic, and needs no command. The plan only starts it sooner.\n{}\n\n",
+            plan(steps)
+        ),
         steps => format!("{}\n\n", plan(steps)),
     };
     if report.problems.is_empty() {
@@ -185,6 +189,8 @@ fn row(region: &RegionSummary, name: String) -> [String; 12] {
             .or(region.backup_age_s)
             .map(short_duration),
         BackupState::Missing => Some("NONE".to_owned()),
+        // A witness has nothing to back up.
+        BackupState::NotConfigured if region.witness => Some("-".to_owned()),
         BackupState::NotConfigured => Some("OFF".to_owned()),
     });
     let certificate =
@@ -340,13 +346,23 @@ ap-southeast-1 1/1 yes    ok   ok    no     no    0s  2h     ?    ok    2.0.0
   commit 0123456789ab: ap-southeast-1
   approvals: ap-southeast-1 off
 
-lose a node:         applications stop (the region has 1 voter)
+lose a node:         applications stop (the region has 1 node)
 lose ap-southeast-1: applications stop (no stand-in)
 lose all disks:      unknown (no recent rehearsal of a restore has succeeded)
 restart:             unknown (the nodes report no seals)
 
 OK: no problems found.";
         assert_eq!(report(&diagnose_node(None)), expected);
+    }
+
+    #[test]
+    fn witness_is_not_shown_as_lacking_backups() {
+        let mut region = diagnose_node(None).regions.remove(0);
+        region.backup = Some(BackupState::NotConfigured);
+        assert!(row(&region, String::new()).contains(&"OFF".to_owned()));
+
+        region.witness = true;
+        assert!(!row(&region, String::new()).contains(&"OFF".to_owned()));
     }
 
     #[test]

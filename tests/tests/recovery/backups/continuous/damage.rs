@@ -84,7 +84,7 @@ async fn rehearsal_repairs_flipped_bits_and_is_shown_to_operators() -> anyhow::R
         wait_until_restorable(&scene.cluster, LOST).await?;
     }
     wait_until_proved(&scene.cluster, LOST, Instant::now()).await?;
-    assert!(scene.cluster.kmsctl(&["status"])?.contains("; proved "));
+    assert!(scene.cluster.kmsctl(&["status"])?.contains("; restore tested "));
     assert!(kmsctl_json(&scene.cluster, LOST, &["status"])?["Regions"][0]["RestoreProofAgeS"].is_u64());
     let age = || {
         gauge(
