@@ -58,7 +58,7 @@ impl Config {
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let text = kms_text::read(path).map_err(|error| {
             Failure::Usage(format!(
-                "cannot read the configuration {}: {error}",
+                "cannot read the configuration {}: {error}. Name your kmsctl.toml with --config or KMSCTL_CONFIG",
                 path.display()
             ))
         })?;
@@ -238,6 +238,16 @@ key = "client-key.pem"
             Some(folder.path().join("admin-key.pem").as_path())
         );
         assert_eq!(context.key, Some("/keys/client-key.pem".into()));
+    }
+
+    #[test]
+    fn missing_config_error_says_how_to_name_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let failure = Config::read(&folder.path().join("absent.toml")).unwrap_err();
+        assert!(
+            failure.to_string().contains("--config or KMSCTL_CONFIG"),
+            "{failure}"
+        );
     }
 
     #[test]

@@ -91,3 +91,15 @@ fn misspelled_setting_is_rejected_by_name() {
     assert!(!output.status.success());
     assert!(text_of(&output).contains("hartbeat_ms"));
 }
+
+#[test]
+fn valid_configuration_is_reported_as_ok() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_kmsd"))
+        .args(["check-config", "--config"])
+        .arg(configuration(folder.path(), "development"))
+        .output()
+        .unwrap();
+    assert!(output.status.success());
+    assert_eq!(output.stdout, b"OK: the configuration is valid\n");
+}

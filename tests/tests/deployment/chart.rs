@@ -289,7 +289,7 @@ async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
     );
 
     let printed = site.run_section(APPLY).await?;
-    ensure!(printed.contains("paired eu-west-1 and us-east-1"), "{printed}");
+    ensure!(printed.contains("connected eu-west-1 and us-east-1"), "{printed}");
     let accounts = site.run("kmsctl -c eu-west-1 accounts list").await?;
     ensure!(accounts.contains("111122223333"), "{accounts}");
 

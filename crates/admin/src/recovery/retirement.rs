@@ -102,7 +102,7 @@ impl AdminCall {
         } else {
             format!(
                 "{region} is unreachable, and dismissing it would leave at least {keys} and {accounts} without a \
-                 primary ({} unreachable): fail over first (`kmsctl disaster promote --lost {region}`)",
+                 primary ({} unreachable): fail over first (`kmsctl recover`)",
                 count(outlook.silent.len(), "other region")
             )
         }))

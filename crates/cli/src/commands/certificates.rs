@@ -53,6 +53,7 @@ impl CertificatesCommand {
 #[derive(Args, Debug)]
 struct SetupFiles {
     /// Topology file (TOML)
+    #[arg(value_name = "TOPOLOGY")]
     plan: PathBuf,
     /// Output folder of `kmsctl setup`
     #[arg(long, value_name = "FOLDER")]

@@ -49,7 +49,7 @@ use crate::output::{self, Format};
 )]
 pub(crate) struct Setup {
     /// Topology file (TOML)
-    #[arg(required = true)]
+    #[arg(value_name = "TOPOLOGY", required = true)]
     plan: Option<PathBuf>,
     /// Output folder, with one subfolder for each node and each operator
     #[arg(long, value_name = "FOLDER", required = true)]
@@ -82,7 +82,7 @@ impl Setup {
                 reject_target_options(options).and_then(|()| apply.run(options))
             }
             (None, Some(plan), Some(out)) => self.generate(format, plan, out),
-            (None, _, _) => Err(Failure::Usage("PLAN and --out are required".to_owned())),
+            (None, _, _) => Err(Failure::Usage("TOPOLOGY and --out are required".to_owned())),
         }
     }
 
@@ -98,6 +98,9 @@ impl Setup {
             out,
             kmsd: self.kmsd.clone().unwrap_or_else(default_kmsd),
         };
+
+        // A new folder has only new files, so their names tell nothing.
+        let is_new_folder = !paths.out.read_dir().is_ok_and(|mut files| files.next().is_some());
 
         let record = Generated::read_or_start(&topology, &paths).map_err(usage)?;
         topology.check_choices(&record).map_err(usage)?;
@@ -123,6 +126,8 @@ impl Setup {
         output::print(format, &value, || {
             let mut text = if written.is_empty() {
                 "All files are up to date.\n".to_owned()
+            } else if is_new_folder {
+                format!("Wrote {} files to {}.\n", written.len(), paths.out.display())
             } else {
                 format!("Written:\n  {}\n", written.join("\n  "))
             };
@@ -202,9 +207,14 @@ fn steps_on_machines(topology: &Topology, out: &Path, apply: &str) -> String {
             new.join(", ")
         )
     };
+    let mut regions = topology.regions.keys();
+    let restore = if regions.any(|region| RegionRecord::path(out, region).exists()) {
+        "To restore a region, follow docs/runbooks/recover.md instead of these steps.\n"
+    } else {
+        ""
+    };
     format!(
-        "To restore a region, continue with its runbook instead of these steps.\n\
-         1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
+        "{restore}1. Copy each new folder REGION/node-N to its machine and start the node there:\n   \
          kmsd run --config kmsd.toml\n   \
          The Ansible playbook can do this, with inventory.json (docs/operations/ansible.md).\n{init}\
          2. When all nodes are running, finish the installation:\n   {apply}\n"

@@ -144,8 +144,7 @@ fn run_command() -> anyhow::Result<()> {
         Command::ManPages { folder } => {
             clap_mangen::generate_to(Arguments::command(), folder).context("cannot write the manual pages")
         }
-        Command::CheckConfig { config, files: false } => load(&config).map(drop),
-        Command::CheckConfig { config, files: true } => check_files(&load(&config)?),
+        Command::CheckConfig { config, files } => check_config(&load(&config)?, files),
         Command::Seal { command } => command.run(),
     }
 }
@@ -165,6 +164,17 @@ fn exit_when_stdin_closes() {
 
 fn load(path: &std::path::Path) -> anyhow::Result<Config> {
     Config::load(path).context("cannot load the configuration")
+}
+
+fn check_config(config: &Config, with_files: bool) -> anyhow::Result<()> {
+    let checked = if with_files {
+        check_files(config)?;
+        "the configuration and its files are"
+    } else {
+        "the configuration is"
+    };
+    writeln!(std::io::stdout(), "OK: {checked} valid")?;
+    Ok(())
 }
 
 fn check_files(config: &Config) -> anyhow::Result<()> {

@@ -54,6 +54,13 @@ impl Topology {
 
     /// `kmsd` accepts only loopback addresses in development mode.
     fn default_listen_address(&self, node: &Node) -> IpAddr {
+        // The others connect to the host, and a listener on 127.0.0.1 does not answer at 127.0.0.2.
+        if let Some(host) = parse_address(&node.host).filter(IpAddr::is_loopback)
+            && self.is_development()
+        {
+            return host;
+        }
+
         match (node.host.parse::<Ipv6Addr>(), self.is_development()) {
             (Ok(_), true) => Ipv6Addr::LOCALHOST.into(),
             (Ok(_), false) => Ipv6Addr::UNSPECIFIED.into(),

@@ -265,3 +265,13 @@ fn witness_is_never_a_home_and_shares_no_seal() {
         assert!(error.contains(message), "{error}");
     }
 }
+
+#[test]
+fn development_node_listens_on_its_own_loopback_address() {
+    for (host, expected) in [("127.31.0.1", "127.31.0.1"), ("localhost", "127.0.0.1")] {
+        let nodes = MINIMAL.replace("\"a\"", &format!("\"{host}:7200\""));
+        let topology = read(&format!("mode = \"development\"\n{nodes}")).unwrap();
+        let address = topology.listen_address(&topology.nodes().unwrap()[0]).unwrap();
+        assert_eq!(address.to_string(), expected);
+    }
+}

@@ -77,8 +77,8 @@ async fn manual_sets_up_three_regions_and_adds_a_fourth() -> anyhow::Result<()> 
     }
     for step in [
         "bootstrapped ap-southeast-1",
-        "paired eu-west-1 and us-east-1",
-        "formed the council of ap-southeast-1, eu-west-1, us-east-1",
+        "connected eu-west-1 and us-east-1",
+        "gave a vote on failovers to ap-southeast-1, eu-west-1, us-east-1",
     ] {
         assert!(all_output.contains(step), "{all_output}");
     }

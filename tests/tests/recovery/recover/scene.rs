@@ -66,9 +66,13 @@ impl Scene {
             topology += &format!("regions.{region}.{id} = '127.0.0.1:{port}'\n");
         }
         fs::write(scene.folder().join("topology.toml"), topology)?;
-        scene
+        let printed = scene
             .run("mkdir backups archive; kmsctl setup topology.toml --out prod")
             .await?;
+        ensure!(
+            printed.starts_with("Wrote ") && !printed.contains("To restore"),
+            "{printed}"
+        );
         Ok(scene)
     }
 

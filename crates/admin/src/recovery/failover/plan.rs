@@ -123,7 +123,7 @@ impl Planner<'_> {
             return refuse(format!(
                 "the paired incarnation of {} is already a council member, and readmitting it would take \
                  away its primary roles and accounts: if it was restored, pair it again first; if it is \
-                 still fenced, pass --again",
+                 still fenced, run `kmsctl recover`, or `kmsctl disaster readmit` with --again",
                 names(named)
             ));
         }

@@ -34,7 +34,7 @@ const COLUMNS: &[Column] = &[
 #[derive(Args, Debug)]
 pub(crate) struct List {
     /// Topology file (TOML), to list the certificates of its people and KMIP clients too
-    #[arg(requires = "out")]
+    #[arg(value_name = "TOPOLOGY", requires = "out")]
     plan: Option<PathBuf>,
     /// Output folder of `kmsctl setup`
     #[arg(long, value_name = "FOLDER", requires = "plan")]

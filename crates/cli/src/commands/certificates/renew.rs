@@ -41,6 +41,7 @@ If it misses a node, it renews the others and then fails. See docs/operations/ce
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Renew {
     /// Topology file (TOML)
+    #[arg(value_name = "TOPOLOGY")]
     plan: PathBuf,
     /// Output folder of `kmsctl setup`; without it, only nodes are renewed and no file is written
     #[arg(long, value_name = "FOLDER")]

@@ -12,7 +12,7 @@ use crate::session::Session;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Run this in the region of the current primary. Encrypt and Decrypt keep working during the move.
-If the primary's region is down, use `kmsctl disaster failover` instead.
+If the primary's region is down, use `kmsctl recover` instead.
 
 Example:
   kmsctl -c us-east-1 promote KEY eu-west-1 --wait")]

@@ -25,10 +25,10 @@ use crate::parse;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The command does only what is missing, and is safe to interrupt and to run again. It uses the addresses in
-PLAN and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
+TOPOLOGY and the operator's key in --out or, if that is absent, in your kmsctl.toml. It writes AWS profiles to OUT/aws.
 
 It asks before it adds, moves or removes nodes of an existing region, or stops requiring backups. Without a
-terminal or --yes, it only warns. It retires a site that has left PLAN only if --retire names it, and you confirm
+terminal or --yes, it only warns. It retires a site that has left TOPOLOGY only if --retire names it, and you confirm
 (docs/operations/retire-site.md).
 
 It ends with the steps that remain, such as restarting a node (docs/operations/changes.md). It then exits with
@@ -39,11 +39,12 @@ It never bootstraps a region that existed before and never replaces a pinned ide
 and names `kmsctl recover`. It exits with status 6 if a node is not ready in time.")]
 pub(super) struct Apply {
     /// Topology file (TOML); `kmsctl setup --help` describes its fields
+    #[arg(value_name = "TOPOLOGY")]
     plan: PathBuf,
     /// The folder that `kmsctl setup` wrote
     #[arg(long, value_name = "FOLDER")]
     out: PathBuf,
-    /// The operator whose certificate is used [default: the first one in PLAN]
+    /// The operator whose certificate is used [default: the first one in TOPOLOGY]
     #[arg(long, value_name = "NAME")]
     operator: Option<String>,
     /// How long to wait for the nodes, and for each later step

@@ -19,7 +19,7 @@ pub(super) async fn complete(
     report: &mut Report,
 ) -> Result<(), Failure> {
     if regions.len() == 1 {
-        return report.skipped(Step::Council, "a single region needs no council");
+        return report.skipped(Step::Council, "a single region holds no votes on failovers");
     }
 
     let known = regions
@@ -36,7 +36,7 @@ pub(super) async fn complete(
         council = form(installation, regions).await?;
         report.done(
             Step::Council,
-            &format!("formed the council of {}", member_names(&council)),
+            &format!("gave a vote on failovers to {}", member_names(&council)),
         )?;
     }
 
@@ -47,13 +47,13 @@ pub(super) async fn complete(
         }
 
         council = admit(installation, regions, &council, name).await?;
-        report.done(Step::Council, &format!("admitted {name} to the council"))?;
+        report.done(Step::Council, &format!("gave a vote on failovers to {name}"))?;
     }
 
     if council.resolution == initial_resolution {
         report.skipped(
             Step::Council,
-            &format!("the council already consists of {}", member_names(&council)),
+            &format!("{} already vote on failovers", member_names(&council)),
         )?;
     }
 

@@ -64,7 +64,7 @@ impl Installation {
         let regions = topology.regions.keys().map(|region| out.join(region));
         if let Some(missing) = regions.chain([operator.clone()]).find(|folder| !folder.is_dir()) {
             return Err(Failure::Usage(format!(
-                "{} does not exist. Run `kmsctl setup PLAN --out FOLDER` first, and pass the same folder to --out",
+                "{} does not exist. Run `kmsctl setup TOPOLOGY --out FOLDER` first, and pass the same folder to --out",
                 missing.display()
             )));
         }

@@ -182,9 +182,9 @@ pub(super) async fn pair(
 
             let names = format!("{} and {}", regions[first].name, regions[second].name);
             if changed {
-                report.done(Step::Pair, &format!("paired {names}"))?;
+                report.done(Step::Pair, &format!("connected {names}"))?;
             } else {
-                report.skipped(Step::Pair, &format!("{names} are already paired"))?;
+                report.skipped(Step::Pair, &format!("{names} are already connected"))?;
             }
         }
     }

@@ -34,7 +34,7 @@ const BALANCER_DELAY: Duration = Duration::from_secs(5);
 /// The arguments of `kmsctl setup apply` that retire sites.
 #[derive(Args, Debug)]
 pub(super) struct Retirement {
-    /// Fail over from this site, which has left PLAN, and remove it permanently; repeat it for witnesses
+    /// Fail over from this site, which has left TOPOLOGY, and remove it permanently; repeat it for witnesses
     #[arg(long, value_name = "REGION", conflicts_with = "dry_run")]
     retire: Vec<String>,
     /// Retire the sites although keys exist only there, or although they cannot list their keys
