@@ -12,7 +12,7 @@ const CHANGELOG: &str = include_str!("../../../../CHANGELOG.md");
 /// Returns the newest release's upgrade step that names `command`, on one line.
 fn step_for(command: &str) -> anyhow::Result<String> {
     let (_, rest) = CHANGELOG.split_once("### When you upgrade").context("no steps")?;
-    let (steps, _) = rest.split_once("\n#").context("no further section")?;
+    let (steps, _) = rest.split_once("\n### ").context("no further section")?;
     steps
         .split("\n- ")
         .map(|step| Vec::from_iter(step.split_whitespace()).join(" "))
