@@ -28,7 +28,7 @@ pub use log_position::log_position_fields;
 pub use parcel::ParcelContext;
 pub use possession::possession;
 pub use root_transfer::{TransferKey, decrypt_root_key, encrypt_root_key};
-pub use session::{SessionKey, SessionKeyContext};
+pub use session::{SessionKey, SessionRoute, SessionWrappingKey};
 pub use shipment::{
     SHIPMENT_BYTES_MAX, ShipmentContext, ShipmentHeader, decrypt_commitment, decrypt_material,
     encrypt_commitment, encrypt_material,

@@ -29,7 +29,7 @@ pub use sessions::TokenKey;
 pub use generate::HPKE_VALIDITY_DAYS;
 
 use kms_crypto::kmip::KmipMaterial;
-use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, SessionKey, handover_fields};
+use kms_crypto::region::{HpkeKeyPair, RegionSigningKey, handover_fields};
 use kms_crypto::wrap::{MacKeys, MaterialContext, RootKey, RootKeyId, SecretContext, WrappingKey};
 use kms_crypto::{BufferedRng, CryptoError, CryptoRng, Fields, KeyMaterial, MaterialName};
 use kms_domain::model::error::StateProblem;
@@ -40,16 +40,12 @@ use kms_domain::vocabulary::{Epoch, HpkeKeyId, Incarnation, KeyOrigin, KeySpec, 
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_replication::{KeyRing, KeyRingError};
-use moka::sync::Cache;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use roots::Roots;
+use sessions::PeerKeys;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-/// The maximum number of cached keys for sessions issued by other regions. Rarely used keys are evicted
-/// first.
-const SESSION_KEYS_MAX: u64 = 10_000;
 
 const HPKE_PURPOSE: &str = "hpke-private";
 const SIGNING_PURPOSE: &str = "region-signing";
@@ -70,7 +66,7 @@ struct KeyCache {
 pub struct Keyring {
     roots: Mutex<Roots>,
     cache: Mutex<KeyCache>,
-    session_keys: Cache<[u8; 32], Arc<SessionKey>>,
+    peer_keys: PeerKeys,
 }
 
 impl Keyring {
@@ -82,7 +78,7 @@ impl Keyring {
                 others: BTreeMap::new(),
             }),
             cache: Mutex::default(),
-            session_keys: Cache::new(SESSION_KEYS_MAX),
+            peer_keys: PeerKeys::new(),
         }
     }
 

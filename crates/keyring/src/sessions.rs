@@ -6,19 +6,20 @@
 //!
 //! The layout is described under "Tokens" in docs/reference/formats.md.
 
+mod peers;
+
+pub(crate) use peers::PeerKeys;
+
 use crate::{Keyring, region_of};
 use aws_lc_rs::digest::{Digest, SHA256, digest};
-use kms_crypto::region::{
-    HpkePublicKey, RegionIncarnation, RegionVerifyingKey, SessionKey, SessionKeyContext, ShipmentHeader,
-};
+use kms_crypto::region::SessionKey;
 use kms_crypto::wrap::WrappingKey;
-use kms_crypto::{CryptoError, Fields, SecretBytes};
+use kms_crypto::{Fields, SecretBytes};
 use kms_domain::model::council::CouncilMember;
 use kms_domain::model::rows::{PeerRegion, Region};
 use kms_domain::vocabulary::{AccessKeyId, Incarnation, RegionName, WrappingKeyId};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
-use kms_replication::{incarnation_of_peer, incarnation_of_region};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
@@ -129,29 +130,6 @@ impl Keyring {
         Ok(token)
     }
 
-    /// Encrypts a session key to a peer region, and signs it.
-    fn encrypt_session_key(
-        &self,
-        state: &State,
-        peer: &PeerRegion,
-        id: AccessKeyId,
-        key: &SessionKey,
-    ) -> Result<Vec<u8>, OperationError> {
-        let region = region_of(state)?;
-        let source = incarnation_of_region(region);
-        let destination = incarnation_of_peer(peer);
-        let place = SessionKeyContext {
-            cluster: &region.cluster,
-            source: &source,
-            destination: &destination,
-            id,
-        };
-
-        let recipient = HpkePublicKey::pinned(peer.hpke_key, &peer.hpke_public)?;
-        let signing_key = self.signing_key(state)?;
-        Ok(self.with_rng(|rng| key.encrypt_to(&place, &recipient, &signing_key, rng))?)
-    }
-
     /// Decrypts a token that [`Keyring::encrypt_session`] created for the same access key, in any region.
     ///
     /// # Errors
@@ -202,7 +180,7 @@ impl Keyring {
             TokenKey::Wrapping(key_id) => {
                 let wrapping_key = self.wrapping_key(state, *key_id)?;
                 let opened = wrapping_key.unwrap(PURPOSE, place(region, id).as_bytes(), key_for_source);
-                opened.and_then(|key| SessionKey::from_bytes(&key)).map(Arc::new)
+                opened.and_then(|key| SessionKey::from_bytes(&key))
             }
             TokenKey::Peer { issuer, .. } => {
                 let mut frames = others.as_chunks::<2>().0.iter();
@@ -221,50 +199,6 @@ impl Keyring {
             rest: digest(&SHA256, &rest),
             key,
         })
-    }
-
-    /// Decrypts the session key in a token from a peer region. This costs more than the rest of a request, so
-    /// the result is cached under a digest of all inputs to its verification.
-    fn decrypt_session_key(
-        &self,
-        state: &State,
-        issuer: &CouncilMember,
-        id: AccessKeyId,
-        frame: &[u8],
-    ) -> Result<Arc<SessionKey>, CryptoError> {
-        let region = state.region().ok_or(CryptoError::PeerFrame)?;
-        let source = RegionIncarnation {
-            region: issuer.region.clone(),
-            incarnation: issuer.incarnation,
-        };
-        let destination = incarnation_of_region(region);
-
-        let cache_fields = Fields::new(PLACE_LABEL)
-            .incarnation(&source.incarnation)
-            .incarnation(&destination.incarnation)
-            .bytes(&issuer.signing_public)
-            .text(id.as_str())
-            .bytes(frame);
-        let mut cache_key = [0; 32];
-        cache_key.copy_from_slice(digest(&SHA256, cache_fields.as_bytes()).as_ref());
-        if let Some(key) = self.session_keys.get(&cache_key) {
-            return Ok(key);
-        }
-
-        let place = SessionKeyContext {
-            cluster: &region.cluster,
-            source: &source,
-            destination: &destination,
-            id,
-        };
-        let header = ShipmentHeader::parse(frame)?;
-        let row = state.hpke_key(header.hpke_key_id).ok_or(CryptoError::PeerFrame)?;
-        let pair = self.unwrap_hpke_key(region, row)?;
-        let signed_by = RegionVerifyingKey::from_bytes(issuer.signing_public);
-        let key = Arc::new(SessionKey::decrypt_from(frame, &place, &pair, &signed_by)?);
-
-        self.session_keys.insert(cache_key, Arc::clone(&key));
-        Ok(key)
     }
 }
 

@@ -12,32 +12,93 @@ use crate::{CryptoRng, SecretBytes, SecretKey256};
 use kms_domain::vocabulary::{AccessKeyId, HpkeKeyId};
 
 const PURPOSE: &str = "session";
+const KEY_PURPOSE: &str = "peer-session-key";
 const CONTEXT_LABEL: &str = "concord.kms/session-place/v1";
 
 /// A key that encrypts exactly one session.
 pub struct SessionKey(WrappingKey);
 
-/// The data that a session key is bound to when it is encrypted for a peer region.
+/// A key that wraps the session keys of many tokens for one peer region. Encrypting a key to a peer and signing it costs
+/// several times as much as the rest of AssumeRole, so these tokens share one frame.
+pub struct SessionWrappingKey(WrappingKey);
+
+/// The regions that a key is bound to when it is encrypted for a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SessionKeyContext<'a> {
+pub struct SessionRoute<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// The region that issued the session and signs the frame.
     pub source: &'a RegionIncarnation,
     /// The receiving region.
     pub destination: &'a RegionIncarnation,
-    /// The session's access key id.
-    pub id: AccessKeyId,
 }
 
-impl SessionKeyContext<'_> {
-    fn info(&self, hpke_key_id: HpkeKeyId) -> Fields {
-        let fields = Fields::new(PayloadKind::SessionKey.info_label())
+impl SessionRoute<'_> {
+    fn info(&self, kind: PayloadKind, hpke_key_id: HpkeKeyId) -> Fields {
+        let fields = Fields::new(kind.info_label())
             .bytes(&suite_id())
             .text(self.cluster);
         let fields = self.source.append_to(fields);
-        let fields = self.destination.append_to(fields);
-        fields.number(hpke_key_id).text(self.id.as_str())
+        self.destination.append_to(fields).number(hpke_key_id)
+    }
+}
+
+impl SessionWrappingKey {
+    /// Generates a key. Also returns the signed frame in which it is encrypted for the peer.
+    ///
+    /// # Errors
+    /// [`CryptoError::Library`].
+    pub fn generate_for(
+        route: &SessionRoute<'_>,
+        recipient: &HpkePublicKey,
+        signing_key: &RegionSigningKey,
+        rng: &mut dyn CryptoRng,
+    ) -> Result<(Self, Vec<u8>), CryptoError> {
+        let kind = PayloadKind::SessionWrappingKey;
+        let key = WrappingKey::generate(0, rng);
+        let body = SecretBytes::copy_of(key.key.expose());
+        let info = route.info(kind, recipient.id());
+        let frame = hpke_seal(kind, body, &info, recipient, signing_key, rng)?;
+        Ok((Self(key), frame))
+    }
+
+    /// Verifies the sender's signature and decrypts a frame of [`SessionWrappingKey::generate_for`].
+    ///
+    /// # Errors
+    /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`].
+    pub fn decrypt_from(
+        frame: &[u8],
+        route: &SessionRoute<'_>,
+        recipient: &HpkeKeyPair,
+        source: &RegionVerifyingKey,
+    ) -> Result<Self, CryptoError> {
+        let kind = PayloadKind::SessionWrappingKey;
+        let recipient = HpkeRecipient {
+            pair: recipient,
+            info: &route.info(kind, recipient.id()),
+        };
+        key_of(&hpke_open(kind, frame, &recipient, source)?).map(Self)
+    }
+
+    /// Wraps a session key, binding it to its access key id.
+    ///
+    /// # Errors
+    /// [`CryptoError::Library`].
+    pub fn wrap(
+        &self,
+        id: AccessKeyId,
+        key: &SessionKey,
+        rng: &mut dyn CryptoRng,
+    ) -> Result<Vec<u8>, CryptoError> {
+        self.0.wrap(KEY_PURPOSE, context(id).as_bytes(), key.bytes(), rng)
+    }
+
+    /// Unwraps a session key that was wrapped for the same access key id.
+    ///
+    /// # Errors
+    /// [`CryptoError::Unwrap`] for every failure.
+    pub fn unwrap(&self, id: AccessKeyId, wrapped: &[u8]) -> Result<SessionKey, CryptoError> {
+        SessionKey::from_bytes(&self.0.unwrap(KEY_PURPOSE, context(id).as_bytes(), wrapped)?)
     }
 }
 
@@ -52,8 +113,7 @@ impl SessionKey {
     /// # Errors
     /// [`CryptoError::Unwrap`] if it is not 32 bytes long.
     pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, CryptoError> {
-        let key = SecretKey256::copy_of(bytes.expose()).ok_or(CryptoError::Unwrap)?;
-        Ok(Self(WrappingKey::from_parts(0, key)))
+        key_of(bytes).map(Self)
     }
 
     /// Returns the 32 secret bytes.
@@ -82,19 +142,22 @@ impl SessionKey {
         self.0.unwrap(PURPOSE, context(id).as_bytes(), encrypted)
     }
 
-    /// Encrypts this key for a peer region and signs the frame.
+    /// Encrypts this key alone for a peer region that cannot read a [`SessionWrappingKey`], and signs the frame.
     ///
     /// # Errors
     /// [`CryptoError::Library`].
     pub fn encrypt_to(
         &self,
-        context: &SessionKeyContext<'_>,
+        route: &SessionRoute<'_>,
+        id: AccessKeyId,
         recipient: &HpkePublicKey,
         signing_key: &RegionSigningKey,
         rng: &mut dyn CryptoRng,
     ) -> Result<Vec<u8>, CryptoError> {
         let body = SecretBytes::copy_of(self.bytes());
-        let info = context.info(recipient.id());
+        let info = route
+            .info(PayloadKind::SessionKey, recipient.id())
+            .text(id.as_str());
         hpke_seal(PayloadKind::SessionKey, body, &info, recipient, signing_key, rng)
     }
 
@@ -104,16 +167,24 @@ impl SessionKey {
     /// [`CryptoError::PeerFrame`] or [`CryptoError::PeerSignature`].
     pub fn decrypt_from(
         frame: &[u8],
-        context: &SessionKeyContext<'_>,
+        route: &SessionRoute<'_>,
+        id: AccessKeyId,
         recipient: &HpkeKeyPair,
         source: &RegionVerifyingKey,
     ) -> Result<Self, CryptoError> {
         let recipient = HpkeRecipient {
             pair: recipient,
-            info: &context.info(recipient.id()),
+            info: &route
+                .info(PayloadKind::SessionKey, recipient.id())
+                .text(id.as_str()),
         };
         Self::from_bytes(&hpke_open(PayloadKind::SessionKey, frame, &recipient, source)?)
     }
+}
+
+fn key_of(bytes: &SecretBytes) -> Result<WrappingKey, CryptoError> {
+    let key = SecretKey256::copy_of(bytes.expose()).ok_or(CryptoError::Unwrap)?;
+    Ok(WrappingKey::from_parts(0, key))
 }
 
 fn context(id: AccessKeyId) -> Fields {
@@ -144,43 +215,65 @@ mod tests {
         let recipient = HpkeKeyPair::generate(3, rng).unwrap();
         let id = AccessKeyId::temporary([1; 10]);
         let other = AccessKeyId::temporary([2; 10]);
-        let own = SessionKeyContext {
+        let own = SessionRoute {
             cluster: "concord",
             source: &source,
             destination: &destination,
-            id,
         };
-
-        let key = SessionKey::generate(rng);
-        let encrypted = key.encrypt(id, b"who", rng).unwrap();
-        let frame = key
-            .encrypt_to(&own, recipient.public(), &signing_key, rng)
-            .unwrap();
-
-        let open = |context: &SessionKeyContext<'_>, frame: &[u8]| {
-            SessionKey::decrypt_from(frame, context, &recipient, &signing_key.verifying_key())
-        };
-        let decrypted = open(&own, &frame).ok().unwrap();
-        assert_eq!(decrypted.decrypt(id, &encrypted).ok().unwrap().expose(), b"who");
-        assert!(decrypted.decrypt(other, &encrypted).is_err());
-
         let others = [
-            SessionKeyContext { id: other, ..own },
-            SessionKeyContext {
+            SessionRoute {
                 destination: &third,
                 ..own
             },
-            SessionKeyContext {
+            SessionRoute {
                 source: &third,
                 ..own
             },
         ];
-        for context in others {
-            assert_eq!(open(&context, &frame).err(), Some(CryptoError::PeerSignature));
+        let signer = signing_key.verifying_key();
+
+        let key = SessionKey::generate(rng);
+        let encrypted = key.encrypt(id, b"who", rng).unwrap();
+        let frame = key
+            .encrypt_to(&own, id, recipient.public(), &signing_key, rng)
+            .unwrap();
+
+        let open = |route: &SessionRoute<'_>, id, frame: &[u8]| {
+            SessionKey::decrypt_from(frame, route, id, &recipient, &signer)
+        };
+        let decrypted = open(&own, id, &frame).ok().unwrap();
+        assert_eq!(decrypted.decrypt(id, &encrypted).ok().unwrap().expose(), b"who");
+        assert!(decrypted.decrypt(other, &encrypted).is_err());
+
+        assert_eq!(open(&own, other, &frame).err(), Some(CryptoError::PeerSignature));
+        for route in &others {
+            assert_eq!(open(route, id, &frame).err(), Some(CryptoError::PeerSignature));
         }
 
-        let mut altered = frame;
+        let mut altered = frame.clone();
         altered[1_200] ^= 1;
-        assert!(open(&own, &altered).is_err());
+        assert!(open(&own, id, &altered).is_err());
+
+        // The same holds for a shared frame, and the two kinds cannot be exchanged.
+        let (wrapping, shared) =
+            SessionWrappingKey::generate_for(&own, recipient.public(), &signing_key, rng)
+                .ok()
+                .unwrap();
+        let wrapped = wrapping.wrap(id, &key, rng).unwrap();
+        let open_shared = |route: &SessionRoute<'_>, frame: &[u8]| {
+            SessionWrappingKey::decrypt_from(frame, route, &recipient, &signer)
+        };
+
+        let decrypted = open_shared(&own, &shared).ok().unwrap();
+        assert_eq!(decrypted.unwrap(id, &wrapped).ok().unwrap().bytes(), key.bytes());
+        assert!(decrypted.unwrap(other, &wrapped).is_err());
+        for route in &others {
+            assert_eq!(
+                open_shared(route, &shared).err(),
+                Some(CryptoError::PeerSignature)
+            );
+        }
+        assert_eq!(open_shared(&own, &frame).err(), Some(CryptoError::PeerSignature));
+        assert_eq!(open(&own, id, &shared).err(), Some(CryptoError::PeerSignature));
     }
 }

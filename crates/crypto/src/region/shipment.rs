@@ -43,6 +43,7 @@ pub(super) enum PayloadKind {
     /// The secret of an access key.
     AccessKeySecret,
     SessionKey,
+    SessionWrappingKey,
     /// The changes that a site leaves for its partner.
     Parcel,
 }
@@ -54,6 +55,7 @@ impl PayloadKind {
             Self::Commitment => "concord.kms/hpke-commitment/v1",
             Self::AccessKeySecret => "concord.kms/hpke-access-key/v1",
             Self::SessionKey => "concord.kms/hpke-session/v1",
+            Self::SessionWrappingKey => "concord.kms/hpke-session-wrapping/v1",
             Self::Parcel => "concord.kms/hpke-parcel/v1",
         }
     }
@@ -64,6 +66,7 @@ impl PayloadKind {
             Self::Commitment => "concord.kms/hpke-commitment-shipment/v1",
             Self::AccessKeySecret => "concord.kms/hpke-access-key-shipment/v1",
             Self::SessionKey => "concord.kms/hpke-session-shipment/v1",
+            Self::SessionWrappingKey => "concord.kms/hpke-session-wrapping-shipment/v1",
             Self::Parcel => "concord.kms/hpke-parcel-shipment/v1",
         }
     }
