@@ -29,6 +29,12 @@ impl AdminCall {
             self.await_coverage("backups are still not required").await?;
         }
         self.set_required(request.required).await?;
+
+        // Until the next inspection, status would say that no key can be lost. That inspection also reports any error.
+        if let Some(backups) = &self.backups {
+            drop(backups.check_data_disk().await);
+        }
+
         if request.required {
             // Material from just before the change does not wait, so the guarantee begins once it is covered.
             self.await_coverage("new keys now wait for it").await?;

@@ -79,7 +79,7 @@ async fn inspect(backups: &Backups, probes: &mut Probes) -> Result<Option<usize>
     {
         backups.check_sharing(&last.name, Wait::ForAll).await?;
     }
-    check_data_disk(backups, &coverage).await?;
+    backups.check_data_disk().await?;
     if !probes.has_checked_uploads {
         probes.has_checked_uploads = check_large_uploads(backups).await?;
     }
@@ -153,24 +153,31 @@ async fn check_large_uploads(backups: &Backups) -> Result<bool, StoreError> {
     Ok(is_accepted)
 }
 
-/// A single node has no other to confirm that its folder is shared. A development node may not need that.
-async fn check_data_disk(backups: &Backups, coverage: &Coverage) -> Result<(), StoreError> {
-    let config = &backups.config;
-    let is_at_risk = (coverage.region.backup_required || config.mode != Mode::Development)
-        && backups.creator.raft.member_ids().len() == 1
-        && backups
-            .store
-            .store
-            .shares_file_system_with(&config.data_dir)
-            .await?;
-    let problem = is_at_risk.then(|| {
-        format!(
-            "{} is on the same disk as the data of the only node",
-            backups.store.location()
-        )
-    });
-    backups.findings.set(Cause::OnDataDisk, problem);
-    Ok(())
+impl Backups {
+    /// Checks whether the store is on the disk of the only node, which has no other to confirm that its folder is
+    /// shared. A development node needs that only while backups are required.
+    ///
+    /// # Errors
+    /// If the store's folder cannot be examined.
+    pub async fn check_data_disk(&self) -> Result<(), StoreError> {
+        let is_required = self.creator.raft.view().state.is_backup_required();
+        let is_at_risk = (is_required || self.config.mode != Mode::Development)
+            && self.creator.raft.member_ids().len() == 1
+            && self
+                .store
+                .store
+                .shares_file_system_with(&self.config.data_dir)
+                .await?;
+
+        let problem = is_at_risk.then(|| {
+            format!(
+                "{} is on the same disk as the data of the only node",
+                self.store.location()
+            )
+        });
+        self.findings.set(Cause::OnDataDisk, problem);
+        Ok(())
+    }
 }
 
 #[cfg(test)]

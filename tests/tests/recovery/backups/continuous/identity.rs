@@ -1,6 +1,6 @@
 //! A store covers the log only if it is the region's own, and the nodes share it.
 
-use super::{LOST, Scene, reported};
+use super::{LOST, Scene, reported, start_requiring};
 use kms_harness::calls::{SETTLED, any_kms, create_key};
 use kms_harness::continuous_backup::{
     configure, in_folder, progress, stored_files, toggle_mount, wait_until_covered,
@@ -95,6 +95,20 @@ async fn unshared_folders_of_release_2e288734_hold_keys_back_after_its_upgrade()
     scene.cluster.kmsctl(&["backup", "adopt"])?;
     scene.use_key(&key).await?;
     scene.restores().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_a_store_on_the_data_disk_as_soon_as_backups_are_required() -> anyhow::Result<()> {
+    let scene = Scene::plan("same-disk", 1).await?;
+    start_requiring(&scene.cluster, &scene.sections).await?;
+
+    let status = scene.cluster.kmsctl(&["status"])?;
+    assert!(
+        status.contains("keys may be lost (see backup_store_local)"),
+        "{status}"
+    );
+    scene.cluster.passed();
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
