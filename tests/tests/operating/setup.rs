@@ -216,7 +216,13 @@ async fn regions_with_ipv6_addresses_are_set_up_and_replicate() -> anyhow::Resul
         kmsctl --config out/operators/alice/kmsctl.toml --timeout 60s keys create --replica us-east-1
         kmsctl setup plan.toml --out out";
     let printed = shell(folder, script).await?;
-    assert!(printed.contains("All files are up to date"), "{printed}");
+    let (_, again) = printed
+        .split_once("All files are up to date")
+        .context("no second run")?;
+    assert!(
+        again.contains("--dry-run") && !again.contains("Copy"),
+        "{printed}"
+    );
     drop(nodes);
     scratch.passed();
     Ok(())

@@ -169,6 +169,11 @@ fn next_steps(
         shell_word(plan),
         shell_word(&paths.out)
     );
+    if written.is_empty() && topology.regions.keys().all(is_applied) {
+        return Ok(format!(
+            "{text}To compare the installation with the topology, run:\n  {apply} --dry-run"
+        ));
+    }
     text += &if topology.kubernetes.len() == topology.regions.len() {
         format!("When the pods of all new regions are ready, finish the installation:\n  {apply}\n")
     } else {

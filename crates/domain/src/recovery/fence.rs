@@ -30,7 +30,7 @@ pub enum FenceReason {
     Readmission,
     /// The site was created empty under the name of an earlier one, and the council has not admitted it.
     Admission,
-    /// Other regions have not yet confirmed this many restored copies of multi-Region keys.
+    /// Other regions have not yet confirmed this many restored copies of multi-Region or protected keys.
     Keys(usize),
     /// This many identities have a lost home region, and have not yet arrived from their new one.
     Homes(usize),
@@ -56,10 +56,10 @@ impl fmt::Display for FenceReason {
                 "it replaces an earlier site of its name, and gets that site's keys only as a council member: \
                  pair it with every region, and run `kmsctl council admit` in one of them",
             ),
-            Self::Keys(1) => f.write_str("other regions have not yet confirmed 1 multi-Region key"),
+            Self::Keys(1) => f.write_str("other regions have not yet confirmed 1 restored key"),
             Self::Keys(count) => write!(
                 f,
-                "other regions have not yet confirmed {count} multi-Region keys"
+                "other regions have not yet confirmed {count} restored keys"
             ),
             Self::Homes(1) => f.write_str("1 identity has not yet arrived from its new home region"),
             Self::Homes(count) => write!(

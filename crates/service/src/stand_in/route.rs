@@ -152,7 +152,8 @@ pub fn not_served(reason: impl ToString) -> OperationError {
 pub fn with_alternatives(error: OperationError, may_revoke: bool) -> OperationError {
     match error {
         OperationError::Timeout(text) if may_revoke => OperationError::Timeout(format!(
-            "{text}. To revoke access during an outage, call DisableKey for a protected or linked key, or {BLOCK_ADVICE}"
+            "{text}. Most changes must wait for the region to return, or for a failover. To revoke access during an outage, \
+             call DisableKey for a protected or linked key, or {BLOCK_ADVICE}"
         )),
         other => other,
     }

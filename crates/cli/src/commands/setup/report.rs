@@ -163,7 +163,8 @@ impl Report {
         if aws.credentials.exists() {
             let profile = aws.profile(installation.topology.home_region());
             text += &format!(
-                "To use the AWS CLI, run:\n  export AWS_CONFIG_FILE={}\n  export AWS_SHARED_CREDENTIALS_FILE={}\n  \
+                "To use the AWS CLI, run:\n  unset AWS_CA_BUNDLE\n  \
+                 export AWS_CONFIG_FILE={}\n  export AWS_SHARED_CREDENTIALS_FILE={}\n  \
                  aws --profile {profile} kms list-keys\n",
                 shell_word(&aws.config),
                 shell_word(&aws.credentials)
