@@ -69,7 +69,7 @@ pub enum Outcome {
 pub struct StandIn {
     /// Its name.
     pub region: String,
-    /// Whether the callers reach it: it has received their calls, or their balancer checks it and responds.
+    /// Whether the callers reach it: their balancer checks it, and has sent it their calls or responds.
     pub serving: bool,
     /// Whether a load balancer of those callers checks it. Without one, only the callers that know its endpoint reach it.
     #[serde(skip)]

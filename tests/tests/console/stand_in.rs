@@ -6,12 +6,14 @@ use anyhow::Context;
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::ACCOUNT;
 use kms_harness::files::write_private;
+use kms_harness::health::{Probe, enable_probes};
 use kms_harness::names::NodeName;
 use kms_harness::test_cluster::{TestCluster, append_config};
 use kms_harness::wait::until;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
+use std::time::Duration;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -42,6 +44,7 @@ async fn run(test: &str, is_long: bool) -> anyhow::Result<()> {
 
     let (route, target) = watch::channel(http_address(&cluster, OWNER)?);
     tokio::spawn(balance(listener, target));
+    tokio::spawn(check_health(Probe::of(&cluster, &NodeName::new(STAND_IN, 1))));
 
     let mut input = input(&cluster)?;
     input["isLong"] = json!(is_long);
@@ -81,6 +84,7 @@ async fn start_sites(test: &str, balancer: String) -> anyhow::Result<TestCluster
         format!("witness = true\n{}", fs::read_to_string(&config)?),
     )?;
 
+    enable_probes(&cluster)?;
     cluster.bring_up().await?;
     let admin = cluster.create_administrator_at_home(ACCOUNT).await?;
     let profile = format!(
@@ -106,6 +110,15 @@ async fn protect(cluster: &TestCluster) -> anyhow::Result<()> {
 fn http_address(cluster: &TestCluster, region: &str) -> anyhow::Result<String> {
     let url = cluster.http_endpoint(region).context("the region has no node")?;
     Ok(url.trim_start_matches("http://").to_owned())
+}
+
+/// Checks a node as a load balancer does. Status otherwise says that no caller reaches it.
+async fn check_health(probe: Probe) {
+    let mut checks = tokio::time::interval(Duration::from_secs(1));
+    loop {
+        checks.tick().await;
+        probe.serves_keys(SETTLED).await;
+    }
 }
 
 /// Passes connections to the address in `target`, and closes them when it changes, as a load balancer does.

@@ -23,14 +23,10 @@ pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     match stand_in(topology, region) {
         Some(StandIn {
             region,
-            serving,
             has_balancer: false,
+            ..
         }) => (
-            if serving {
-                Outcome::Partial
-            } else {
-                Outcome::Unknown
-            },
+            Outcome::Unknown,
             format!("point its applications at {region}, because no load balancer does"),
         ),
         Some(StandIn {
@@ -183,7 +179,7 @@ pub(crate) fn stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<S
         let has_balancer = is_checked(partner, region);
         StandIn {
             region: partner.name.clone(),
-            serving: has_calls || (reaches_balancer && has_balancer),
+            serving: has_balancer && (has_calls || reaches_balancer),
             has_balancer,
         }
     });

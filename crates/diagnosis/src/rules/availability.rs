@@ -394,7 +394,7 @@ fn dependents(links: &[Link<'_, '_>]) -> String {
 /// The partner that is known to receive the calls for `region`, which must be down.
 pub(super) fn serving_stand_in(topology: &Topology<'_>, region: &Region<'_>) -> Option<String> {
     let partner = stand_in(topology, region)?;
-    (partner.serving && partner.has_balancer).then_some(partner.region)
+    partner.serving.then_some(partner.region)
 }
 
 /// Describes the effect of a region's outage on its callers.

@@ -188,7 +188,8 @@ fn outage_says_whether_a_stand_in_serves() {
 
     // Without a balancer, the calls are those of an operator, or of some of the applications.
     world.health(EU, |health| health.balancer_check_age_ms = None);
-    expect(&world, Now, Partial, "point its applications at eu-west-1");
+    expect(&world, Now, Unknown, "point its applications at eu-west-1");
+    assert!(!diagnose(&world.0).regions[0].stand_in.as_ref().unwrap().serving);
     assert!(
         diagnose(&world.0).problems[0]
             .effect
