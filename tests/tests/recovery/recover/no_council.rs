@@ -2,9 +2,10 @@
 
 use super::GONE;
 use super::scene::US;
-use anyhow::ensure;
-use kms_harness::calls::{SETTLED, any_kms, create_key, decrypt, encrypt, kmsctl_json};
+use anyhow::{bail, ensure};
+use kms_harness::calls::{SETTLED, any_kms, create_key, encrypt, kmsctl_json};
 use kms_harness::demo;
+use kms_harness::ledger::decrypt;
 use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::wait::until;
 
@@ -39,8 +40,14 @@ async fn restored_site_rejoins_although_there_was_no_council() -> anyhow::Result
     })
     .await?;
 
-    let printed = cluster.kmsctl(&["recover", "--yes", GONE])?;
-    ensure!(printed.contains("done     Form the council"), "{printed}");
+    // The plan forms the council, but the site may miss changes, so a person decides whether it rejoins.
+    let Err(refusal) = cluster.kmsctl(&["recover", "--yes", GONE]) else {
+        bail!("the site rejoined unasked");
+    };
+    let refusal = format!("{refusal:#}");
+    ensure!(refusal.contains("There was no council"), "{refusal}");
+
+    cluster.kmsctl(&["recover", "--yes", "--accept-loss"])?;
     assert_eq!(decrypt(&mut any_kms(&cluster, US)?, &ciphertext).await?, b"kept");
     cluster.passed();
     Ok(())

@@ -83,6 +83,20 @@ impl Recovery<'_> {
         Ok(true)
     }
 
+    /// Fails unless `region` may rejoin a council that was formed after its restore. No resolution then has its former
+    /// incarnation, so the other regions neither notice the restore nor know the key that signed its handovers.
+    pub(super) fn accept_late_council(&self, region: &str) -> Result<(), Failure> {
+        if self.arguments.accept_loss {
+            return Ok(());
+        }
+        let question = format!(
+            "There was no council when {region} was restored, so the other sites cannot send it everything that its \
+             backup lacks. Changes that it made to accounts, users and access keys after the backup may stay missing \
+             there, and a replica that missed a move of its primary may stop following it."
+        );
+        self.ask(&question, "--accept-loss")
+    }
+
     fn ask(&self, question: &str, option: &str) -> Result<(), Failure> {
         if is_interactive(self.arguments.yes) {
             return confirm(question, false);

@@ -49,10 +49,14 @@ impl Recovery<'_> {
                 connection.call(request).await.map(drop)
             }
             Action::Readmit { by } => {
+                let is_member = is_member_without_readmission(own()?, site(by)?).await?;
+                if is_member {
+                    self.accept_late_council(&step.region)?;
+                }
                 let request = PromoteAfterLossRequest {
                     lost: vec![step.region.clone()],
                     readmits: true,
-                    although_it_answers: is_member_without_readmission(own()?, site(by)?).await?,
+                    although_it_answers: is_member,
                     ..Default::default()
                 };
                 self.declare_lost(step, site(by)?, request).await
