@@ -97,9 +97,10 @@ impl<'c> Report<'c> {
         Map::from_iter([("Truncated".to_owned(), is_truncated.into())])
     }
 
-    /// Like [`Self::end`], but CSV with gaps fails. A script redirects it to a file, and checks only the exit status.
+    /// Like [`Self::end`], but CSV fails if a repetition could close a gap. A script redirects it to a file, and checks
+    /// only the exit status.
     pub(crate) fn finish(self, gaps: &[String], more: Map<String, Value>) -> Result<(), Failure> {
-        let fails = self.form == Form::Csv && !gaps.is_empty();
+        let fails = self.form == Form::Csv && !are_lasting(gaps);
         self.end(gaps, more)?;
         if fails {
             return Err(Failure::ExportIncomplete);
@@ -161,6 +162,14 @@ impl<'c> Report<'c> {
     }
 }
 
+/// The start of a gap that no repetition can close.
+pub(crate) const RETIRED_SITE: &str = "the retired site";
+
+/// Whether nothing is missing but the archives of retired sites.
+pub(crate) fn are_lasting<'g>(gaps: impl IntoIterator<Item = &'g String>) -> bool {
+    gaps.into_iter().all(|gap| gap.starts_with(RETIRED_SITE))
+}
+
 /// Appends a row as in RFC 4180. An apostrophe precedes any text that a spreadsheet could take for a formula, also
 /// after a semicolon, at which some locales split cells.
 fn add_csv_line(text: &mut String, cells: impl Iterator<Item = impl AsRef<str>>) {
@@ -206,6 +215,9 @@ mod tests {
         let failure = report(true).finish(&gaps, Map::new()).unwrap_err();
         assert_eq!(failure.exit_code(), ExitCode::Unavailable);
         assert!(report(false).finish(&gaps, Map::new()).is_ok());
+
+        let lasting = [format!("{RETIRED_SITE} us-east-1 was not searched")];
+        assert!(report(true).finish(&lasting, Map::new()).is_ok());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `kmsctl access-keys revoke`: stops a leaked access key everywhere, and offers to revoke what descends from it.
 
 mod descendant;
+mod known_keys;
 mod trace;
 
 use std::collections::BTreeSet;

@@ -12,6 +12,7 @@ use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::floor::require_floor;
+use crate::output::report::RETIRED_SITE;
 use crate::session::Session;
 
 /// A region's own site, or a witness.
@@ -118,7 +119,7 @@ impl Sites {
     /// Returns a sentence for each retired site, whose records no search covers.
     pub(crate) fn retired_gaps(&self) -> impl Iterator<Item = String> {
         self.retired.iter().map(|name| {
-            format!("the retired site {name} was not searched: read its archive with `kmsctl audit search --archive`")
+            format!("{RETIRED_SITE} {name} was not searched: read its archive with `kmsctl audit search --archive`")
         })
     }
 

@@ -3,6 +3,7 @@
 use kms_proto::admin::v1::{AuditFilter, SearchAuditTrailRequest};
 use prost_types::Timestamp;
 
+use super::record::Record;
 use super::sites::Sites;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
@@ -79,6 +80,20 @@ impl Target {
         }
     }
 
+    /// Whether this is the ARN of a key that a call has named. It selects the same records as [`Self::filter_at`].
+    pub(crate) fn is_key_of(&self, record: &Record) -> bool {
+        let Some((owner, id)) = self.0.as_deref().and_then(key_of) else {
+            return false;
+        };
+        let data = record.event.additional_event_data.as_ref();
+        let addressed = data.and_then(|data| data.addressed_region.as_deref());
+
+        let mut named = record.event.resources.iter().filter_map(|each| key_of(&each.arn));
+        named.any(|(region, other)| {
+            other == id && (!id.starts_with("mrk-") || [region, addressed].contains(&owner))
+        })
+    }
+
     /// Returns the filter for one site. `region` is the region whose records are wanted, or `None` for all.
     pub(super) fn filter_at(&self, site: &str, region: Option<&String>, filter: &AuditFilter) -> AuditFilter {
         let (resource, region) = match self.0.as_deref().and_then(key_of) {
@@ -108,7 +123,7 @@ fn key_of(name: &str) -> Option<(Option<&str>, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{AuditFilter, Target};
+    use super::{AuditFilter, Record, Target};
 
     #[test]
     fn stand_in_is_asked_for_its_own_copy_of_a_key() {
@@ -129,5 +144,27 @@ mod tests {
             let found = (filter.resource, filter.served_for.as_deref());
             assert_eq!(found, (Some(resource), served_for), "{named} at {site}");
         }
+    }
+
+    #[test]
+    fn key_of_a_record_includes_a_stand_ins_copy_but_no_other_replica() {
+        let arn = |region: &str, id: &str| format!("arn:aws:kms:{region}:111122223333:key/{id}");
+        let is_key_of = |id: &str, named: &str, addressed: Option<&str>| {
+            let event = serde_json::json!({
+                "resources": [{ "accountId": "111122223333", "type": "AWS::KMS::Key", "ARN": named }],
+                "additionalEventData": { "addressedRegion": addressed },
+            });
+            let record = Record::new(kms_proto::admin::v1::AuditEvent {
+                node_id: 1,
+                record: event.to_string(),
+            });
+            Target(Some(arn("us-east-1", id))).is_key_of(&record)
+        };
+
+        assert!(is_key_of("1", &arn("eu-west-1", "1"), Some("us-east-1")));
+        assert!(!is_key_of("1", &arn("us-east-1", "2"), None));
+        assert!(is_key_of("mrk-1", &arn("us-east-1", "mrk-1"), None));
+        assert!(is_key_of("mrk-1", &arn("eu-west-1", "mrk-1"), Some("us-east-1")));
+        assert!(!is_key_of("mrk-1", &arn("eu-west-1", "mrk-1"), None));
     }
 }

@@ -38,7 +38,11 @@ export function reportExport({ member, noun, columns, readAll }) {
     else toast(`Exported ${count(rows.length, noun)}.`);
   };
   const cells = (/** @type {Row} */ row) => Object.values(columns).map((name) => cellText(row[name]));
-  const csv = saveAs("csv", "text/csv", (rows) => toCsv([Object.keys(columns), ...rows.map(cells)]));
+  const headings = Object.keys(columns);
+  const note = (/** @type {string} */ gap) => headings.map((_, at) => (at === 0 ? `incomplete: ${gap}` : ""));
+  const csv = saveAs("csv", "text/csv", (rows, gaps) =>
+    toCsv([headings, ...rows.map(cells), ...gaps.map(note)]),
+  );
   const json = saveAs("json", "application/json", (rows, Gaps) => JSON.stringify({ [member]: rows, Gaps }));
 
   const items = [

@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use kms_proto::admin::v1::{AccessKey, AuditFilter, FindGrantsRequest, GrantName, ListBlocksRequest};
+use kms_proto::admin::v1::{AuditFilter, FindGrantsRequest, GrantName};
 use kms_trail::STS_SOURCE;
 use prost_types::Timestamp;
 use serde_json::Value;
 
 use super::Leak;
 use super::descendant::{Descendant, Kind, Status};
-use crate::commands::access::access_keys::list_all;
+use super::known_keys::KnownKeys;
 use crate::commands::audit::archive::ms_of;
 use crate::commands::audit::checking::time;
 use crate::commands::audit::merged::MergedSearch;
@@ -20,6 +20,7 @@ use crate::commands::audit::record::Record;
 use crate::commands::audit::sites::{Sites, reason};
 use crate::commands::audit::target::{Scope, Target};
 use crate::failure::Failure;
+use crate::output::report::are_lasting;
 
 /// The most records that are counted for one credential. Beyond them, only its changes are followed.
 const RECORDS_MAX: usize = 100_000;
@@ -27,7 +28,7 @@ const RECORDS_MAX: usize = 100_000;
 /// The most sessions, and the most changes, that get a row.
 const ROWS_MAX: usize = 10_000;
 
-/// The most grants and sessions that get a search of their own.
+/// The most grantees and sessions that get a search of their own.
 const FURTHER_SEARCHES_MAX: usize = 500;
 
 /// The limit of FindGrants.
@@ -41,8 +42,6 @@ const CLOCK_SKEW_MS: u64 = 300_000;
 pub(super) struct Trace {
     found: BTreeMap<(Kind, String), Descendant>,
     pub(super) gaps: BTreeSet<String>,
-    /// The gaps that retired sites leave, which no repetition can close.
-    lasting_gaps: BTreeSet<String>,
     /// The descendants whose records have not been searched yet.
     pending: VecDeque<(Kind, String)>,
     row_counts: BTreeMap<Kind, usize>,
@@ -50,10 +49,7 @@ pub(super) struct Trace {
 
 impl Trace {
     pub(super) async fn follow(sites: &Sites, leak: &Leak<'_>) -> Result<Self, Failure> {
-        let mut trace = Self {
-            lasting_gaps: sites.retired_gaps().collect(),
-            ..Self::default()
-        };
+        let mut trace = Self::default();
         let known = Box::pin(KnownKeys::fetch(sites, &mut trace.gaps)).await;
         let since_ms = leak.since.map_or(0, ms_of);
         trace.add(Kind::AccessKey, leak.id);
@@ -66,7 +62,7 @@ impl Trace {
                 further_searches += 1;
             } else {
                 let gap = format!(
-                    "only the calls of {FURTHER_SEARCHES_MAX} grants and sessions were followed: pass --since"
+                    "only the calls of {FURTHER_SEARCHES_MAX} grantees and sessions were followed: pass --since"
                 );
                 trace.gaps.insert(gap);
                 continue;
@@ -87,7 +83,7 @@ impl Trace {
 
     /// Whether nothing is missing but the archives of retired sites.
     pub(super) fn is_complete(&self) -> bool {
-        self.gaps.is_subset(&self.lasting_gaps)
+        are_lasting(&self.gaps)
     }
 
     pub(super) fn descendants(&self) -> impl Iterator<Item = &Descendant> {
@@ -155,20 +151,23 @@ impl Trace {
         }
     }
 
-    /// Reads the records of one descendant at all sites.
+    /// Reads the records of one descendant at all sites. A grant's search also serves the grantee's other grants.
     async fn read_records(
         &mut self,
         sites: &Sites,
         name: &(Kind, String),
         since_ms: u64,
     ) -> Result<(), Failure> {
-        let Some(descendant) = self.found.get(name) else {
+        let names = self.take_with_same_search(name);
+        let descendants = Vec::from_iter(names.iter().filter_map(|name| self.found.get(name)));
+        let Some(descendant) = descendants.first() else {
             return Ok(());
         };
         let (kind, id) = name;
-        let created_ms = descendant.created_ms.unwrap_or(0).saturating_sub(CLOCK_SKEW_MS);
+        let created_ms = descendants.iter().map(|each| each.created_ms).min().flatten();
+        let from_ms = created_ms.unwrap_or(0).saturating_sub(CLOCK_SKEW_MS);
         let mut filter = AuditFilter {
-            from: Some(timestamp(created_ms.max(since_ms))),
+            from: Some(timestamp(from_ms.max(since_ms))),
             ..AuditFilter::default()
         };
         if *kind == Kind::Grant {
@@ -180,7 +179,14 @@ impl Trace {
         } else {
             filter.access_key_id = Some(id.clone());
         }
-        let targets = [Target(descendant.key_arn.clone())];
+        let subject = filter.user_name.clone().unwrap_or_else(|| id.clone());
+
+        let keys = descendants
+            .iter()
+            .map(|each| (each.id.clone(), Target(each.key_arn.clone())));
+        let keys = Vec::from_iter(keys);
+        let has_one_key = descendants.iter().all(|each| each.key_arn == descendant.key_arn);
+        let targets = [Target(descendant.key_arn.clone().filter(|_| has_one_key))];
         let scope = Scope {
             all_regions: true,
             with_archive: true,
@@ -196,22 +202,44 @@ impl Trace {
                     break;
                 }
                 (count, last_ms) = (count + 1, record.ms);
-                match kind {
-                    Kind::Grant => self.add_use_of_grant(id, &record),
-                    _ => self.add_call(name, &record),
+                if *kind != Kind::Grant {
+                    self.add_call(name, &record);
+                    continue;
+                }
+                for (grant, _) in keys.iter().filter(|(_, key)| key.is_key_of(&record)) {
+                    self.add_use_of_grant(grant, &record);
                 }
             }
             self.gaps.extend(search.into_gaps());
 
             let Some(unread_ms) = unread_ms else { break };
             self.gaps.insert(format!(
-                "up to {}, only the changes of {id} are counted",
+                "up to {}, only the changes of {subject} are counted",
                 time(unread_ms)
             ));
             filter.to = Some(timestamp(unread_ms));
             filter.read_only = Some(false);
         }
         Ok(())
+    }
+
+    /// Returns `name`, and for a grant the pending ones of the same grantee. An attacker can create a grant on every key,
+    /// and each search may have to read a whole archive.
+    fn take_with_same_search(&mut self, name: &(Kind, String)) -> Vec<(Kind, String)> {
+        let grantee_of = |name: &(Kind, String)| {
+            let grant = self.found.get(name).filter(|each| each.kind == Kind::Grant);
+            grant.map(|grant| &grant.principal)
+        };
+
+        let mut names = vec![name.clone()];
+        if let Some(grantee) = grantee_of(name) {
+            let pending = std::mem::take(&mut self.pending).into_iter();
+            let (same, others): (VecDeque<_>, _) =
+                pending.partition(|other| grantee_of(other) == Some(grantee));
+            names.extend(same);
+            self.pending = others;
+        }
+        names
     }
 
     /// Adds a record that the search for an access key, or for one of its sessions, has found.
@@ -408,55 +436,6 @@ impl Trace {
     }
 }
 
-/// The access keys and the blocks of the sites that respond.
-struct KnownKeys {
-    /// The newest copy of each access key.
-    keys: BTreeMap<String, AccessKey>,
-    /// The identities that all of those sites block.
-    blocked: BTreeSet<String>,
-}
-
-impl KnownKeys {
-    async fn fetch(sites: &Sites, gaps: &mut BTreeSet<String>) -> Self {
-        let mut copies = Vec::new();
-        let mut blocked: Option<BTreeSet<String>> = None;
-        for (site, nodes) in sites.responding().filter(|(site, _)| !site.is_witness) {
-            let listed = async {
-                copies.extend(list_all(&nodes.connection, None).await?);
-                nodes.connection.call(ListBlocksRequest {}).await
-            };
-            match Box::pin(listed).await {
-                Ok(response) => {
-                    let here: BTreeSet<String> = response.blocks.into_iter().map(|block| block.who).collect();
-                    blocked
-                        .get_or_insert_with(|| here.clone())
-                        .retain(|who| here.contains(who));
-                }
-                Err(failure) => {
-                    gaps.insert(format!(
-                        "the access keys of {} are unknown: {}",
-                        site.name,
-                        reason(&failure)
-                    ));
-                }
-            }
-        }
-
-        copies.sort_by_key(|copy| copy.revision);
-        let mut keys: BTreeMap<String, AccessKey> = BTreeMap::new();
-        for mut copy in copies {
-            if let Some(older) = keys.remove(&copy.access_key_id) {
-                copy.created_with = copy.created_with.or(older.created_with);
-            }
-            keys.insert(copy.access_key_id.clone(), copy);
-        }
-        Self {
-            keys,
-            blocked: blocked.unwrap_or_default(),
-        }
-    }
-}
-
 fn timestamp(ms: u64) -> Timestamp {
     Timestamp {
         seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
@@ -504,6 +483,22 @@ mod tests {
             trace.add(Kind::AccessKey, "AKIA2").from.as_deref(),
             Some("ASIAOLD")
         );
+    }
+
+    #[test]
+    fn grants_of_one_grantee_share_a_search() {
+        let mut trace = Trace::default();
+        for (id, grantee) in [("1", "mallory"), ("2", "eve"), ("3", "mallory")] {
+            trace.add(Kind::Grant, id).principal = grantee.to_owned();
+        }
+        trace.add(Kind::AccessKey, "AKIA1").principal = "mallory".to_owned();
+
+        let mut searches = Vec::new();
+        while let Some(name) = trace.pending.pop_front() {
+            let names = trace.take_with_same_search(&name);
+            searches.push(Vec::from_iter(names.into_iter().map(|(_, id)| id)).join(" "));
+        }
+        assert_eq!(searches, ["1 3", "2", "AKIA1"]);
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub(crate) struct Access {
 #[derive(Args, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 pub(crate) struct Question {
-    /// Key ID, key ARN, alias or alias ARN [default: every key]
+    /// Key ID, key ARN, alias or alias ARN [default with --as: every key]
     #[arg(required_unless_present = "principal")]
     key: Option<String>,
     /// ARN or ID of a user, role, session or account [default: everyone]
