@@ -27,8 +27,7 @@ const KEY_AGE_MAX: Duration = Duration::from_secs(300);
 /// The maximum number of keys in each direction. A peer's node needs one or two.
 const KEYS_MAX: u64 = 1_000;
 
-/// What selects the key for a new token. Rotating the region's wrapping key is meant to lock out whoever has read
-/// a node's memory, so it replaces these keys too.
+/// What selects the key for a new token. After a rotation of the region's wrapping key, no earlier key may open one.
 #[derive(PartialEq, Eq, Hash)]
 struct Issuance {
     own: (Incarnation, WrappingKeyId),
@@ -142,9 +141,8 @@ impl Keyring {
         let mut name = [0; 32];
         name.copy_from_slice(digest(&SHA256, inputs.as_bytes()).as_ref());
 
-        // The key pair is looked up even for a cached key, so that a token ends with that pair.
-        let recipient = recipient_of(frame)?;
-        let decrypt = || SessionWrappingKey::decrypt_from(frame, &route, &recipient, &signer).map(Arc::new);
+        let decrypt =
+            || SessionWrappingKey::decrypt_from(frame, &route, &*recipient_of(frame)?, &signer).map(Arc::new);
         let received = self.peer_keys.received.try_get_with(name, decrypt);
         received.map_err(Arc::unwrap_or_clone)?.unwrap(id, wrapped)
     }
