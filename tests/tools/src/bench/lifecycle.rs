@@ -1,6 +1,6 @@
 //! Times what an operator does with a large protected account, in two sites of one node each and a witness.
 //!
-//! Each step runs once. Figures are printed as they arrive, because a run with a million keys takes hours.
+//! Each step runs once. Figures are printed as they arrive, because a run with a million keys is long.
 
 mod failover;
 mod store;
@@ -13,6 +13,7 @@ use crate::bench::sites::{self, OWNER, PARTNER, REGIONS};
 use crate::bench::tenants::{Scale, create_keys, create_roles};
 use crate::bench::usage::{write_call_bytes, written_bytes};
 use anyhow::{Context, bail, ensure};
+use kms_domain::limits::KEYS_PER_ACCOUNT_MAX;
 use kms_harness::calls::status;
 use kms_harness::cluster::Endpoint;
 use kms_harness::continuous_backup::wait_until_proved;
@@ -78,7 +79,8 @@ struct Run<'a> {
 /// # Errors
 /// Fails if a step does not finish.
 pub async fn measure(options: &Options, settings: &Settings) -> anyhow::Result<Vec<Figure>> {
-    let keys = Scale::of(settings)?.keys;
+    // The failover step creates one more key, which the account's quota must allow.
+    let keys = Scale::of(settings)?.keys.min(KEYS_PER_ACCOUNT_MAX - 1);
     let store = options.store.as_deref().map(Store::new).transpose()?;
     let cluster = match &store {
         Some(store) => store.open()?,

@@ -25,7 +25,7 @@ const SMOKE_KEYS: u64 = 200;
 /// Each user may decrypt with this many keys of its own, and do everything with one key that all share.
 const KEYS_PER_USER: u64 = 20;
 
-/// This further user may do everything with every key.
+/// This user may do everything with every key.
 const USER_OF_ALL_KEYS: &str = "key-manager";
 
 const ENCRYPTS_PER_SECOND: f64 = 200.0;
@@ -236,7 +236,8 @@ async fn create_users(cluster: &TestCluster, node: &NodeName, arns: &[String]) -
     )
     .await?;
 
-    each_of(arns.len() as u64 / KEYS_PER_USER, |number| {
+    // The manager counts too, because the full size reaches an account's quota of users.
+    each_of(arns.len() as u64 / KEYS_PER_USER - 1, |number| {
         let own = arns.chunks(KEYS_PER_USER as usize).nth(number);
         let document = policy(&json!({"Effect": "Allow", "Action": "kms:Decrypt", "Resource": own}));
         let (iam, name) = (iam.clone(), format!("user-{number}"));
