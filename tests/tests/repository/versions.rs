@@ -20,14 +20,12 @@ const MANUAL: [&str; 6] = [
 const MANUAL_EXTENSIONS: [&str; 4] = ["md", "toml", "yaml", "yml"];
 
 /// The parts of the manual that may name feature levels and earlier releases.
-const PAGES_WITH_HISTORY: [&str; 5] = [
+const PAGES_WITH_HISTORY: [&str; 4] = [
     // The index lists the page of each release.
     "docs/README.md",
     "docs/internals",
     "docs/operations/upgrades.md",
     "docs/upgrades",
-    // Each figure names the release on which it was measured.
-    "docs/reference/performance.md",
 ];
 
 /// Runs a command in `folder`, and returns its output or its error message.
