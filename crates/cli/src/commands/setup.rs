@@ -99,7 +99,7 @@ impl Setup {
             kmsd: self.kmsd.clone().unwrap_or_else(default_kmsd),
         };
 
-        // A new folder has only new files, so their names tell nothing.
+        // Every file in a new folder is new, so a count is more useful than a list.
         let is_new_folder = !paths.out.read_dir().is_ok_and(|mut files| files.next().is_some());
 
         let record = Generated::read_or_start(&topology, &paths).map_err(usage)?;

@@ -30,7 +30,7 @@ pub(crate) struct Report<'c> {
     member: &'static str,
     columns: &'c [Column],
     has_rows: bool,
-    /// What the report lacks because of `--limit`.
+    /// A description of the rows that `--limit` has cut off.
     truncation: Option<&'static str>,
 }
 

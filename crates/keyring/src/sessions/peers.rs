@@ -27,7 +27,7 @@ const KEY_AGE_MAX: Duration = Duration::from_secs(300);
 /// The maximum number of keys in each direction. A peer's node needs one or two.
 const KEYS_MAX: u64 = 1_000;
 
-/// What selects the key for a new token. After a rotation of the region's wrapping key, no earlier key may open one.
+/// The cache key of an issued key. It includes the region's wrapping key, so that a rotation also replaces the issued keys.
 #[derive(PartialEq, Eq, Hash)]
 struct Issuance {
     own: (Incarnation, WrappingKeyId),
