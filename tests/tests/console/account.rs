@@ -82,13 +82,13 @@ async fn audit_pages_explain_denials_and_keep_markup_as_text() -> anyhow::Result
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn new_administrator_completes_the_main_tasks() -> anyhow::Result<()> {
-    run_tasks("console-tasks", &["main-tasks.js"], None).await
+    run_tasks("console-tasks", "main-tasks.js", None).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn identities_are_created_changed_and_deleted() -> anyhow::Result<()> {
-    run_tasks("console-identities", &["identities.js"], None).await
+    run_tasks("console-identities", "identities.js", None).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -98,16 +98,14 @@ async fn main_tasks_pass_in_firefox() -> anyhow::Result<()> {
         skipped("console-firefox", "CONCORD_FIREFOX is not set");
         return Ok(());
     };
-    run_tasks(
-        "console-firefox",
-        &["main-tasks.js", "identities.js"],
-        Some(firefox),
-    )
-    .await
+    for script in ["main-tasks.js", "identities.js"] {
+        run_tasks("console-firefox", script, Some(&firefox)).await?;
+    }
+    Ok(())
 }
 
-/// Runs scripts against two regions, in Chromium unless `firefox` names a program.
-async fn run_tasks(test: &str, scripts: &[&str], firefox: Option<String>) -> anyhow::Result<()> {
+/// Runs a script against two new regions, in Chromium unless `firefox` names a program.
+async fn run_tasks(test: &str, script: &str, firefox: Option<&str>) -> anyhow::Result<()> {
     let Some(browser) = Browser::find(test)? else {
         return Ok(());
     };
@@ -117,9 +115,7 @@ async fn run_tasks(test: &str, scripts: &[&str], firefox: Option<String>) -> any
     };
     let cluster = Box::pin(start_cluster(test, &[REGION, "eu-west-1"], 1)).await?;
     let input = json!({ "cluster": describe(&cluster)?, "python": python.to_str(), "firefox": firefox });
-    for script in scripts {
-        browser.run(script, input.clone()).await?;
-    }
+    browser.run(script, input).await?;
     cluster.passed();
     Ok(())
 }
