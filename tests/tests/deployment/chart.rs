@@ -182,7 +182,11 @@ async fn replace_node(site: &Site) -> anyhow::Result<()> {
         .await?;
     let log = site.kubelet().log("kms-us-upgrade-check")?;
     let expected = format!("localhost:{} is not ready", site.port_base + 17);
-    ensure!(log.starts_with(&expected) && log.lines().count() == 2, "{log}");
+    let findings = log.strip_prefix("OK: the configuration is valid\n");
+    ensure!(
+        findings.is_some_and(|text| text.starts_with(&expected) && text.lines().count() == 2),
+        "{log}"
+    );
     ensure!(site.kubelet().probe("kms-us-1", "livenessProbe")? == 200);
 
     site.edit(
