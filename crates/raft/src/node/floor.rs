@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::model::command::RaiseFeatureLevel;
+use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Command, Proposal};
 use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use tokio::time::Instant;
@@ -53,7 +54,13 @@ impl Core {
         );
 
         let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
-        let proposal = Proposal::internal((self.clock)().corrected, command);
+        let mut proposal = Proposal::internal((self.clock)().corrected, command);
+
+        // The first release accepts any level, and would go on serving with a state that the raise has not converted.
+        // It does stop at a field that it lacks, so the entry requires the absence of an IAM resource that never exists.
+        let absent = IamId::from_random(IamKind::Provider, [0; _]);
+        proposal.guard.iam.push((absent, None));
+
         self.propose_as_leader(encode_proposal(&proposal), Instant::now() + RETRY_INTERVAL)
             .await
             .map(drop)

@@ -88,7 +88,11 @@ async fn try_rolling_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    assert!(!log_lines(&cluster, &third, "upgrade")?.is_empty());
+    let reason = match level {
+        1 => "cannot be applied, so this node stops".to_owned(),
+        _ => format!("the region has feature level {OLDEST_SERVED_LEVEL}"),
+    };
+    assert!(!log_lines(&cluster, &third, &reason)?.is_empty(), "{release}");
 
     restart_with_binary(&cluster, &third, new).await?;
     same_state_hash(&cluster, EAST).await?;
