@@ -54,6 +54,14 @@ pub async fn move_clocks(cluster: &Cluster, region: &str, offset_ms: i64) -> any
         let leader = wait_for_leader(cluster, region).await?;
         let time = cluster.status(&leader).await?.log_time;
         ensure!(time.unwrap_or_default().seconds > target, "it is {time:?}");
+
+        // Until a node has learnt the region's new time, it takes its own clock for wrong, and rejects new signatures.
+        for node in cluster.nodes_of(region) {
+            if let Ok(status) = cluster.status(&node).await {
+                let ahead_ms = status.clock_offset_ms();
+                ensure!(ahead_ms.abs() < 60_000, "{node} is {ahead_ms} ms ahead of it");
+            }
+        }
         Ok(())
     })
     .await

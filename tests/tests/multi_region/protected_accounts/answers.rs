@@ -51,17 +51,10 @@ impl Sites {
         Ok(id.to_owned())
     }
 
-    /// Moves the clocks, and waits until these sites also date their calls by them, which can take a moment longer.
+    /// Moves the clocks, and waits until these sites have followed.
     async fn move_clocks(&self, sites: &[&str], offset_ms: i64) -> anyhow::Result<()> {
         for site in sites {
             move_clocks(&self.cluster, site, offset_ms).await?;
-            let client = AwsClient::new(&self.cluster, site, offset_ms)?;
-            until("a signature of the new time to be accepted", SETTLED, || async {
-                let listed = client.kms(&self.caller, "ListKeys", &json!({})).await?;
-                ensure!(listed["Keys"].is_array(), "{listed}");
-                Ok(())
-            })
-            .await?;
         }
         Ok(())
     }
