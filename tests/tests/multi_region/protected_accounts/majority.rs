@@ -154,8 +154,16 @@ async fn stand_in_refuses_what_the_addressed_copy_of_a_multi_region_key_refuses(
     let grant = grants::create(&sites, OWNER, &granted, &principal).await?;
     grants::create(&sites, PARTNER, &replica(&granted), &principal).await?;
     let as_grantee = AwsClient::new(&sites.cluster, SUCCESSOR, 0)?.signing_for(LOST);
-    let served = as_grantee.kms(&grantee, "Encrypt", &encrypt(&granted)).await?;
-    assert!(served["CiphertextBlob"].is_string(), "{served}");
+    until(
+        "the stand-in to learn of the addressed copy's grant",
+        SETTLED,
+        || async {
+            let served = as_grantee.kms(&grantee, "Encrypt", &encrypt(&granted)).await?;
+            ensure!(served["CiphertextBlob"].is_string(), "{served}");
+            Ok(())
+        },
+    )
+    .await?;
 
     sites.call(OWNER, "RevokeGrant", grant.named()).await?;
     disputes::deny(&sites, OWNER, &denied, "kms:Encrypt").await?;

@@ -85,7 +85,10 @@ async fn unshared_folders_of_release_2e288734_hold_keys_back_after_its_upgrade()
     scene.cluster.kmsctl(&["backup", "require", "on"])?;
     scene.use_new_key().await?;
 
+    // Any other leader would find its folder empty, and report an unknown store.
+    let writer = wait_for_leader(&scene.cluster, LOST).await?;
     scene.restart_after(|| Ok(())).await?;
+    lead(&scene.cluster, &writer).await?;
     let key = scene.held_back_key().await?;
     scene
         .expect("backup_store_local", "does not find", "failing", "backup adopt")
