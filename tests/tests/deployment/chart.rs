@@ -297,9 +297,12 @@ async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
     let accounts = site.run("kmsctl -c eu-west-1 accounts list").await?;
     ensure!(accounts.contains("111122223333"), "{accounts}");
 
-    // The volumes outlive the release, and the new pods unseal automatically.
-    site.run("helm uninstall kms-eu -n concord --wait --cascade foreground")
+    // Helm's own `--wait` sometimes fails at once, because an object is still being deleted.
+    site.run("helm uninstall kms-eu -n concord").await?;
+    site.run("kubectl -n concord wait --for delete --timeout 5m pod kms-eu-0 kms-eu-1 kms-eu-2")
         .await?;
+
+    // The volumes outlive the release, and the new pods unseal automatically.
     let reinstall = [&in_europe[..], &[("--set bootstrap.enabled=true", "--wait")]].concat();
     site.run_section_with(INSTALL, &reinstall).await?;
     ensure!(
