@@ -3,7 +3,8 @@
 //! A leader raises its region to the floor with only a quorum, which cannot be undone. Because of this check, that
 //! happens only once a majority has been upgraded. Until then an upgraded node takes no part, and can be rolled back.
 //!
-//! At the floor no check is needed: an old binary stops when it reads the entry that raised the level.
+//! At the floor, an old binary stops when it reads the entry that raised the level, or a snapshot. Release 0.1.0 would
+//! accept the snapshot, so the leader asks for a member's level before it sends one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,7 +32,7 @@ pub(crate) struct OldMembers {
 struct Binary {
     /// The nonce changes at every start, so it shows when another binary may be running.
     boot_nonce: Bytes,
-    is_too_old: bool,
+    level: u32,
 }
 
 impl OldMembers {
@@ -42,7 +43,7 @@ impl OldMembers {
         }
     }
 
-    /// Whether members must pass [`Self::check`].
+    /// Whether every call and response must pass [`Self::check`].
     pub(super) fn are_excluded(&self) -> bool {
         self.views.borrow().level_below_floor().is_some()
     }
@@ -52,46 +53,53 @@ impl OldMembers {
     /// # Errors
     /// [`CallError::TooOld`], or the reason why the query failed.
     pub(super) async fn check(&self, member: &Peer, header: &pb::CallHeader) -> Result<(), CallError> {
-        let known = self
-            .binaries()
-            .get(&member.node_id())
-            .filter(|binary| binary.boot_nonce == header.boot_nonce)
-            .map(|binary| binary.is_too_old);
-        let is_too_old = match known {
-            Some(is_too_old) => is_too_old,
-            None => self.query(member).await?,
-        };
-
-        if is_too_old {
+        if is_below_floor(self.level_of(member, header).await?) {
             return Err(CallError::TooOld(member.node_id()));
         }
         Ok(())
     }
 
-    /// Asks a member for its level, and returns whether it is too old.
-    async fn query(&self, member: &Peer) -> Result<bool, CallError> {
+    /// Returns the highest level that the sender of `header` supports. Release 0.1.0 reports zero.
+    ///
+    /// # Errors
+    /// If the member had to be queried, and that failed.
+    pub(super) async fn level_of(&self, member: &Peer, header: &pb::CallHeader) -> Result<u32, CallError> {
+        let known = self
+            .binaries()
+            .get(&member.node_id())
+            .filter(|binary| binary.boot_nonce == header.boot_nonce)
+            .map(|binary| binary.level);
+
+        match known {
+            Some(level) => Ok(level),
+            None => self.query(member).await,
+        }
+    }
+
+    /// Asks a member for its level, and remembers it.
+    async fn query(&self, member: &Peer) -> Result<u32, CallError> {
         let (response, header) = member.identify_unverified(RESPONSE_TIMEOUT).await?;
-        let is_too_old = is_below_floor(response.feature_level);
+        let level = response.feature_level;
         let binary = Binary {
             boot_nonce: header.boot_nonce,
-            is_too_old,
+            level,
         };
 
         let previous = self.binaries().insert(member.node_id(), binary);
-        if is_too_old && previous.is_none_or(|previous| !previous.is_too_old) {
+        if is_below_floor(level) && previous.is_none_or(|previous| previous.level != level) {
             tracing::warn!(
                 peer = member.node_id(),
                 "ignoring a member until it is upgraded, because it cannot reach feature level {OLDEST_SERVED_LEVEL}"
             );
         }
-        Ok(is_too_old)
+        Ok(level)
     }
 
     /// Returns the members that were too old when they last identified themselves.
     pub(crate) fn node_ids(&self) -> Vec<NodeId> {
         self.binaries()
             .iter()
-            .filter(|(_, binary)| binary.is_too_old)
+            .filter(|(_, binary)| is_below_floor(binary.level))
             .map(|(node_id, _)| *node_id)
             .collect()
     }

@@ -223,6 +223,14 @@ impl Peer {
         Ok(())
     }
 
+    /// Returns the highest feature level that the sender of a response supports.
+    pub(super) async fn level_of(&self, reply: &impl PeerResponse) -> Result<u32, CallError> {
+        self.local
+            .old_members
+            .level_of(self, &self.header_of(reply)?)
+            .await
+    }
+
     /// Returns a response's header after checking its cluster, region and node id.
     fn header_of(&self, reply: &impl PeerResponse) -> Result<pb::CallHeader, CallError> {
         let refused = |text: String| CallError::ResponseRejected(self.node_id, text);

@@ -7,12 +7,16 @@ use kms_harness::cluster::Cluster;
 use kms_harness::ledger::decrypt;
 use kms_harness::names::NodeName;
 use kms_harness::releases::{released_binary, restart_with_binary, start_released};
+use kms_harness::replacement::purge_logs;
 use kms_harness::restore::kmsd;
 use kms_harness::test_cluster::TestCluster;
 use kms_harness::wait::until;
 use kms_proto::floor::OLDEST_SERVED_LEVEL;
 
 const PLAINTEXT: &[u8] = b"kept";
+
+/// This release does not check the region's feature level.
+const FIRST_RELEASE: &str = "490e71a";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
@@ -24,12 +28,21 @@ async fn node_among_release_5ec3c94d_waits_and_can_be_rolled_back() -> anyhow::R
 #[ignore = "long tier"]
 async fn node_among_each_earlier_release_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
     for (release, level) in [
-        ("490e71a", 1),
+        (FIRST_RELEASE, 1),
         ("76a2c35", 10),
         ("583ec436", 11),
         ("2e288734", 12),
     ] {
         try_rolling_upgrade(release, level).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn node_of_each_earlier_release_does_not_catch_up_by_snapshot() -> anyhow::Result<()> {
+    for release in ["5ec3c94d", "2e288734", "583ec436", "76a2c35", FIRST_RELEASE] {
+        return_after_the_upgrade(release).await?;
     }
     Ok(())
 }
@@ -83,11 +96,7 @@ async fn try_rolling_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
     }
     ciphertexts.push(use_new_key(&cluster, &first).await?);
     assert_eq!(status(&cluster, &first).await?.feature_level, OLDEST_SERVED_LEVEL);
-    until("the old node to exit", SETTLED, || async {
-        ensure!(cluster.node(&third).running().is_none(), "it is still running");
-        Ok(())
-    })
-    .await?;
+    cluster.node(&third).wait_gone(SETTLED)?;
     let reason = match level {
         1 => "cannot be applied, so this node stops".to_owned(),
         _ => format!("the region has feature level {OLDEST_SERVED_LEVEL}"),
@@ -101,6 +110,58 @@ async fn try_rolling_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
     }
     assert!(!check_files(&cluster, &third)?.contains("upgrade"));
     cluster.passed();
+    Ok(())
+}
+
+/// A node is down during the upgrade, and returns when the entry that raised the level has left the logs.
+async fn return_after_the_upgrade(release: &str) -> anyhow::Result<()> {
+    let Some(packed) = released_binary(release) else {
+        return Ok(());
+    };
+    let cluster = TestCluster::make("old_member_returns", &[EAST], 3, |_| ()).await?;
+    let [first, second, third] = [1, 2, 3].map(|id| NodeName::new(EAST, id));
+    let old = start_released(&cluster, &packed, &cluster.nodes())?;
+    cluster.bring_up().await?;
+    let ciphertext = use_new_key(&cluster, &first).await?;
+
+    cluster.stop_all()?;
+    cluster.start(&first)?;
+    cluster.start(&second)?;
+    until("the upgraded nodes to serve", SETTLED, || async {
+        decrypt(&mut cluster.kms(&first)?, &ciphertext).await
+    })
+    .await?;
+    purge_logs(&cluster, EAST).await?;
+
+    cluster.node(&third).start(&old, &[])?;
+    if release == FIRST_RELEASE {
+        expect_no_snapshot(&cluster, &third, &ciphertext).await?;
+    } else {
+        cluster.node(&third).wait_gone(SETTLED)?;
+        let reason = format!("the region has feature level {OLDEST_SERVED_LEVEL}");
+        assert!(!log_lines(&cluster, &third, &reason)?.is_empty(), "{release}");
+    }
+
+    restart_with_binary(&cluster, &third, &cluster.binaries().kmsd).await?;
+    same_state_hash(&cluster, EAST).await?;
+    assert_eq!(decrypt(&mut cluster.kms(&third)?, &ciphertext).await?, PLAINTEXT);
+    cluster.passed();
+    Ok(())
+}
+
+/// Checks that a node of the first release stays at its level and serves nobody, and that status says what to do.
+async fn expect_no_snapshot(cluster: &Cluster, node: &NodeName, ciphertext: &[u8]) -> anyhow::Result<()> {
+    until("the leader to ignore the old node", SETTLED, || async {
+        let leader = cluster.leader(EAST).await?;
+        let warnings = log_lines(cluster, &leader, "ignoring a member until it is upgraded")?;
+        ensure!(!warnings.is_empty(), "{leader} has not logged it");
+        Ok(())
+    })
+    .await?;
+    expect_upgrade_advice(cluster, EAST).await?;
+
+    assert!(decrypt(&mut cluster.kms(node)?, ciphertext).await.is_err());
+    assert_eq!(status(cluster, node).await?.feature_level, 1);
     Ok(())
 }
 

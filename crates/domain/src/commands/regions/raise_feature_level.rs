@@ -1,4 +1,4 @@
-//! Raises the region's feature level. The proposer has checked that all nodes support it.
+//! Raises the region's feature level. Above the floor, the proposer has checked that all nodes support it.
 
 use crate::commands::Outcome;
 use crate::feature_level::{IAM_LEVEL, IDENTIFIED_STATUS_LEVEL, SHARED_GRANTS_LEVEL};
