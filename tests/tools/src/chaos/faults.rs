@@ -9,7 +9,7 @@ mod upkeep;
 use crate::chaos::plan::{Fault, FaultKind, Plan, Step, one_of};
 use crate::chaos::roster::Publisher;
 use anyhow::Context;
-use kms_harness::cluster::Cluster;
+use kms_harness::cluster::{Cluster, STOP_WITHIN};
 use kms_harness::fault_proxy::FaultProxy;
 use kms_harness::ledger::{wait_until_working, within};
 use kms_harness::names::NodeName;
@@ -28,7 +28,6 @@ const LEADER_WITHIN: Duration = Duration::from_secs(60);
 const WORKING_WITHIN: Duration = Duration::from_secs(60);
 /// The smallest region that keeps its quorum when one node fails.
 const NODES_TO_LOSE_ONE: usize = 3;
-const STOP_WITHIN: Duration = Duration::from_secs(15);
 const REGION_HELD_AT_LEAST: Duration = Duration::from_secs(4);
 
 /// The result of one injected fault.
