@@ -45,7 +45,10 @@ pub async fn delete_for_good(cluster: &Cluster, region: &str, keys: &[&String]) 
 
 /// Moves all clocks, and waits until the region's time has followed.
 pub async fn move_clocks(cluster: &Cluster, region: &str, offset_ms: i64) -> anyhow::Result<()> {
-    let target = i64::try_from(UNIX_EPOCH.elapsed()?.as_secs())? + offset_ms / 1_000 - 60;
+    /// A time that differs by less than this counts as the same. Every move is much larger.
+    const MARGIN_S: i64 = 60;
+
+    let target = i64::try_from(UNIX_EPOCH.elapsed()?.as_secs())? + offset_ms / 1_000 - MARGIN_S;
     for node in cluster.nodes() {
         move_clock(cluster, &node, offset_ms)?;
     }
@@ -55,11 +58,16 @@ pub async fn move_clocks(cluster: &Cluster, region: &str, offset_ms: i64) -> any
         let time = cluster.status(&leader).await?.log_time;
         ensure!(time.unwrap_or_default().seconds > target, "it is {time:?}");
 
-        // Until a node has learnt the region's new time, it takes its own clock for wrong, and rejects new signatures.
+        // Until a node knows the region's new time, it assumes that its own clock is wrong, and rejects new signatures.
         for node in cluster.nodes_of(region) {
             if let Ok(status) = cluster.status(&node).await {
-                let ahead_ms = status.clock_offset_ms();
-                ensure!(ahead_ms.abs() < 60_000, "{node} is {ahead_ms} ms ahead of it");
+                let Some(ahead_ms) = status.clock_offset_ms else {
+                    anyhow::bail!("{node} does not know the region's time");
+                };
+                ensure!(
+                    ahead_ms.abs() < MARGIN_S * 1_000,
+                    "{node} is {ahead_ms} ms ahead of the region's time"
+                );
             }
         }
         Ok(())

@@ -297,7 +297,7 @@ async fn sealed_region_is_installed_and_paired() -> anyhow::Result<()> {
     let accounts = site.run("kmsctl -c eu-west-1 accounts list").await?;
     ensure!(accounts.contains("111122223333"), "{accounts}");
 
-    // Helm's own `--wait` sometimes fails at once, because an object is still being deleted.
+    // `helm uninstall --wait` sometimes fails immediately, because an object is still being deleted.
     site.run("helm uninstall kms-eu -n concord").await?;
     site.run("kubectl -n concord wait --for delete --timeout 5m pod kms-eu-0 kms-eu-1 kms-eu-2")
         .await?;

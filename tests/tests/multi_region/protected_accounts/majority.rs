@@ -159,7 +159,8 @@ async fn stand_in_refuses_what_the_addressed_copy_of_a_multi_region_key_refuses(
         SETTLED,
         || async {
             let served = as_grantee.kms(&grantee, "Encrypt", &encrypt(&granted)).await?;
-            ensure!(served["CiphertextBlob"].is_string(), "{served}");
+            ensure!(served["__type"] != RETRYABLE, "{served}");
+            assert!(served["CiphertextBlob"].is_string(), "{served}");
             Ok(())
         },
     )
