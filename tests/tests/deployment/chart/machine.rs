@@ -62,6 +62,9 @@ async fn keys_outlive_a_deleted_pod_and_an_upgrade_under_a_kubelet() -> anyhow::
         let operated = Box::pin(operate(&site)).await;
         if operated.is_err() {
             eprintln!("{}", site.run("kubectl -n concord get pods,events").await?);
+            let logs =
+                "kubectl -n concord logs -l app.kubernetes.io/instance=kms-us --prefix --tail 30 || true";
+            eprintln!("{}", site.run(logs).await?);
         }
         operated?;
         site.finish()
