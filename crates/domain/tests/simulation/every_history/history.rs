@@ -280,10 +280,9 @@ impl History {
             }
             Event::Restore(..) => {
                 // The oracle cannot distinguish a copy that a collected release has erased from a completed deletion.
-                let is_released = self.subject.protected_key().is_some()
-                    && !self.state(0).is_protected(self.world.principal.account());
-                let awaits_release = self.are_partners && is_released && isolated.is_some();
-                is_complete && self.subject.outlasts_its_site() && !awaits_release
+                let was_released = self.events.contains(&Event::Protect(false));
+                let may_collect_release = self.are_partners && was_released && isolated.is_some();
+                is_complete && self.subject.outlasts_its_site() && !may_collect_release
             }
             Event::Readmit => self.restored.is_some(),
             Event::Dismiss(site) => {
