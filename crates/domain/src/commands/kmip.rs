@@ -146,15 +146,7 @@ pub(crate) fn recover(state: &State, proposal: &Proposal, name: &KeyName) -> Out
 /// Returns the object with its destruction undone, and without the names that other objects have taken.
 pub(super) fn revived(state: &State, name: &KeyName, mut object: KmipObject, time: Timestamp) -> KmipObject {
     if object.is_destroyed() {
-        object.state = match object.compromise_date {
-            Some(_) => KmipState::Compromised,
-            None => KmipState::Deactivated,
-        };
-        object.deactivation_date = object
-            .deactivation_date
-            .filter(|date| *date <= time)
-            .or(Some(time));
-        object.destroy_date = None;
+        object = object.recovered(time);
     }
     object.last_change_date = time;
 

@@ -8,6 +8,7 @@ pub(crate) mod iam;
 pub(crate) mod keys;
 
 use crate::State;
+use crate::feature_level::PARCELS_LEVEL;
 use crate::model::history::{Dispute, DisputeKind, Version};
 use crate::model::kmip::KmipObject;
 use crate::model::setting::{Setting, Value, differences};
@@ -114,10 +115,42 @@ impl Merge<'_> {
                 } else {
                     merged.history.attribute(setting, edit, false);
                 }
+
+                if merged.history.disputes.is_empty()
+                    && let Some(recovered) = self.overruled_recovery(&combined)
+                {
+                    merged.history.disputes.push(Dispute {
+                        value: Some(recovered),
+                        ..dispute(DisputeKind::Waiting)
+                    });
+                }
                 merged.settings.insert(setting.clone(), combined);
             }
             Verdict::Dispute(kind) => merged.history.disputes.push(dispute(kind)),
         }
+    }
+
+    /// Returns the `combined` state of a KMIP object without its Destroy, if one version may have recovered from that.
+    ///
+    /// A destroyed version can itself combine several edits, and does not show which was the Destroy. If the other
+    /// version has followed any of them, only an operator can decide.
+    fn overruled_recovery(&self, combined: &Value) -> Option<Value> {
+        let setting = &Setting::KmipState;
+        let Value::KmipState(combined) = combined else {
+            return None;
+        };
+        let is_destroyed = |version: &Version| matches!(version.settings.get(setting), Some(Value::KmipState(object)) if object.is_destroyed());
+        let (destroyed, kept) = match (is_destroyed(self.held), is_destroyed(self.returned)) {
+            (true, false) => (self.held, self.returned),
+            (false, true) => (self.returned, self.held),
+            _ => return None,
+        };
+
+        let mut edits = destroyed.history.last_edits_of(setting);
+        let may_be_recovered = self.state.has_level(PARCELS_LEVEL)
+            && self.have_both_changed(setting)
+            && edits.any(|last| kept.history.knows(last.edit));
+        may_be_recovered.then(|| Value::KmipState(Box::new(combined.recovered(self.state.log_time()))))
     }
 
     /// Decides about a setting that the returning region has changed. A new kind of setting does not compile

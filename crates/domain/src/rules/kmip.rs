@@ -7,7 +7,7 @@ use crate::limits::{
 };
 use crate::model::key::{Deletion, DeletionDeadline, Key};
 use crate::model::kmip::{KmipCopy, KmipObject};
-use crate::vocabulary::KmipState;
+use crate::vocabulary::{KmipState, Timestamp};
 
 impl KmipObject {
     /// Checks the size of an object from a client or from another region.
@@ -48,6 +48,19 @@ impl KmipObject {
             }
         }
         Ok(())
+    }
+
+    /// Returns this destroyed object with the state and the dates that a recovery at `time` gives it.
+    pub(crate) fn recovered(&self, time: Timestamp) -> Self {
+        Self {
+            state: match self.compromise_date {
+                Some(_) => KmipState::Compromised,
+                None => KmipState::Deactivated,
+            },
+            deactivation_date: self.deactivation_date.filter(|date| *date <= time).or(Some(time)),
+            destroy_date: None,
+            ..self.clone()
+        }
     }
 }
 

@@ -108,6 +108,9 @@ pub(super) fn follow_deletion(
         remember_cancellation(link, id);
         return None;
     }
+
+    // The primary may cancel its deletion before it hears of this copy's, which is then listed as dropped.
+    let id = if covers(&linked.disables, own) { id } else { own };
     link.scheduled_by = id.iter().take(REGIONS_MAX).cloned().collect();
     deletion
 }

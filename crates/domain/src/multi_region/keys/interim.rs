@@ -3,31 +3,15 @@
 //! A returning site refuses that record until the successor has answered its claim. If the successor is down, the claim
 //! waits, and the site would serve what it knows to be revoked. The copy keeps its stamp, so it still claims.
 
-use super::disables::kmip::with_report;
 use super::imports::{apply_terms, merge_terms};
 use super::incoming::refused;
 use crate::model::key::Key;
-use crate::model::kmip::DisableKmipCopy;
 use crate::model::multi_region::{AcceptOutcome, SharedRecord};
 use crate::multi_region::merging::keys::{with_newer_settings, write_settings};
-use crate::vocabulary::KmipState;
-use crate::{Changes, Row, State};
+use crate::{Changes, State};
 
 /// Returns the copy with the record's settings, deletions of imported material and expiry times. `None` if it has them.
 pub(super) fn interim_copy(state: &State, held: &Key, record: &SharedRecord) -> Option<Key> {
-    // A Destroy that was merged with this copy's own edits would outlast a later recovery, and erase the object. As a
-    // report, it only stops the object's use.
-    let histories = held.history().zip(record.history.as_ref());
-    let has_own_edits = histories.is_some_and(|(own, shipped)| own.is_ahead_of(shipped));
-    if has_own_edits && record.kmip.as_ref().is_some_and(|object| object.is_destroyed()) {
-        let report = DisableKmipCopy {
-            key: held.name,
-            stamp: record.stamp.clone(),
-            state: KmipState::Destroyed,
-        };
-        return with_report(state, held, &report);
-    }
-
     let mut key = with_newer_settings(state, held, record)
         .filter(|key| key.settings() != held.settings())
         .unwrap_or_else(|| held.clone());
@@ -44,13 +28,6 @@ pub(crate) fn take_interim_copy(
     held: &Key,
     mut key: Key,
 ) -> AcceptOutcome {
-    let refusal = refused("this copy has lost its primary, and sends its claim first");
-    if key.reported_kmip_state() != held.reported_kmip_state() {
-        key.raise_authz_revision();
-        changes.put(Row::Key(key.into()));
-        return refusal;
-    }
-
     let mut taken = Changes::none();
     if key.import_terms() != held.import_terms() {
         apply_terms(state, &mut taken, &mut key);
@@ -59,7 +36,7 @@ pub(crate) fn take_interim_copy(
     match write_settings(state, &mut taken, held, key) {
         Ok(_) => {
             *changes = taken;
-            refusal
+            refused("this copy has lost its primary, and sends its claim first")
         }
         Err(error) => refused(error.to_string()),
     }

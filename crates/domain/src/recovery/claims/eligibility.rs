@@ -3,8 +3,8 @@
 use crate::State;
 use crate::council::electors::{electors, precedes};
 use crate::feature_level::{
-    BINDING_YIELDS_LEVEL, MUTUAL_YIELD_LEVEL, REFORM_COUNCIL_LEVEL, SPLIT_BRAIN_REPLICAS_LEVEL,
-    WAITING_CLAIMS_LEVEL,
+    BINDING_YIELDS_LEVEL, MUTUAL_YIELD_LEVEL, PARCELS_LEVEL, REFORM_COUNCIL_LEVEL,
+    SPLIT_BRAIN_REPLICAS_LEVEL, WAITING_CLAIMS_LEVEL,
 };
 use crate::model::key::Key;
 use crate::model::multi_region::{MultiRegion, Role};
@@ -83,12 +83,16 @@ pub(crate) fn may_withdraw_yield(state: &State, key: &Key, other: &RegionName) -
 pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
     // An existing claim is resumed when its conditions change, for example when the copy becomes eligible.
     let undecided = current_failover(state, key).is_none_or(|failover| {
-        // The electors that had not yielded may have been dismissed since.
+        // The electors and the other copies that had not yielded may have been dismissed since.
         let has_all = || {
             let mut electors = electors(state).into_iter();
             electors.all(|elector| failover.yielded_by.contains_key(elector))
         };
         let only_waits = || state.has_level(WAITING_CLAIMS_LEVEL) && failover.would_take() && has_all();
+        let has_become_last = || {
+            let is_last = |own: &Region| is_last_candidate(state, own, key, failover);
+            state.has_level(PARCELS_LEVEL) && has_all() && state.region().is_some_and(|own| is_last(own))
+        };
         let is_able = failover.abstains && is_eligible(state, key);
         let mut yielded_to = failover.yielded_to.iter();
         let may_withdraw = yielded_to.any(|other| may_withdraw_yield(state, key, other));
@@ -97,6 +101,7 @@ pub(crate) fn may_claim(state: &State, key: &Key) -> bool {
             || is_able
             || may_withdraw
             || only_waits()
+            || has_become_last()
             || !regions_to_query(state, key, failover).is_empty()
     });
 

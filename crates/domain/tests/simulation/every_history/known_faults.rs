@@ -214,6 +214,44 @@ fn promises_hold_in_longer_histories() {
     }
 }
 
+/// In each history, a returning partner takes a record from a parcel before its own changes have reached the primary.
+#[test]
+fn promises_hold_when_both_partners_have_changed_a_deletion() {
+    let (schedule, cancel) = (
+        |site| Call(ScheduleDeletion, site),
+        |site| Call(CancelDeletion, site),
+    );
+    let histories: [(Kind, &[Event]); 6] = [
+        (Kind::Key, &[schedule(A), FailOver(B, A), cancel(A), schedule(B)]),
+        (
+            Kind::KmipObject,
+            &[schedule(B), FailOver(B, A), cancel(B), Isolate(A), Wait],
+        ),
+        (
+            Kind::KmipObject,
+            &[Call(Revoke, A), schedule(B), FailOver(B, A), cancel(A)],
+        ),
+        (
+            Kind::KmipObject,
+            &[Call(Revoke, A), schedule(B), Isolate(B), cancel(B)],
+        ),
+        (
+            Kind::KmipObject,
+            &[FailOver(B, A), schedule(A), cancel(A), Call(Revoke, B)],
+        ),
+        (
+            Kind::KmipObject,
+            &[FailOver(B, A), schedule(B), FailOver(A, B), Dismiss(A)],
+        ),
+    ];
+
+    for (kind, events) in histories {
+        let events = [FailOver(A, B)].iter().chain(events);
+        let history = play_in(Layout::PartnersAndWitness, kind, newest_level(), events);
+        assert_eq!(history.judge(), Ok(()), "{:?}", history.events);
+    }
+}
+
 #[test]
 fn only_forgotten_calls_are_excused() {
     let restored_twice = [
