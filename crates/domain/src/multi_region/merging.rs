@@ -130,16 +130,19 @@ impl Merge<'_> {
         }
     }
 
-    /// Returns the `combined` state of a KMIP object without its Destroy, if one version may have recovered from that.
+    /// Returns the `combined` state of a KMIP object as recovered, if one version may have undone its Destroy.
     ///
-    /// A destroyed version can itself combine several edits, and does not show which was the Destroy. If the other
-    /// version has followed any of them, only an operator can decide.
+    /// A destroyed version can itself combine several edits, and does not show which was the Destroy. If the
+    /// other version knows any of those edits, only an operator can decide.
     fn overruled_recovery(&self, combined: &Value) -> Option<Value> {
         let setting = &Setting::KmipState;
         let Value::KmipState(combined) = combined else {
             return None;
         };
-        let is_destroyed = |version: &Version| matches!(version.settings.get(setting), Some(Value::KmipState(object)) if object.is_destroyed());
+        let is_destroyed = |version: &Version| match version.settings.get(setting) {
+            Some(Value::KmipState(object)) => object.is_destroyed(),
+            _ => false,
+        };
         let (destroyed, kept) = match (is_destroyed(self.held), is_destroyed(self.returned)) {
             (true, false) => (self.held, self.returned),
             (false, true) => (self.returned, self.held),

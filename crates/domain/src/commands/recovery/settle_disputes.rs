@@ -2,13 +2,14 @@
 
 use crate::commands::Outcome;
 use crate::commands::identities::{put_iam_resource, set_access_key_status, set_account_status};
+use crate::feature_level::PARCELS_LEVEL;
 use crate::model::command::{SetAccessKeyStatus, SetAccountStatus};
 use crate::model::history::{Dispute, DisputeKind, SettleDisputes};
 use crate::model::iam::IamResource;
 use crate::model::identity::IdentityId;
 use crate::model::key::Key;
 use crate::model::multi_region::RecordId;
-use crate::model::setting::Setting;
+use crate::model::setting::{Setting, Value};
 use crate::multi_region::merging::keys::write_settings;
 use crate::rules::identities::home_account;
 use crate::{Changes, KmsError, State};
@@ -120,7 +121,7 @@ fn settle_key(state: &State, held: &Key, selected: &[&Dispute], adopted: &[&Disp
     let mut key = held.clone();
     for dispute in adopted {
         check_alias_is_free(state, held, dispute)?;
-        key.set(&dispute.setting, dispute.value.clone());
+        key.set(&dispute.setting, adopted_value(state, held, dispute));
     }
     for dispute in selected {
         key.close_disputes(&dispute.setting);
@@ -132,6 +133,19 @@ fn settle_key(state: &State, held: &Key, selected: &[&Dispute], adopted: &[&Disp
     let mut changes = Changes::none();
     let reply = write_settings(state, &mut changes, held, key)?;
     Ok((reply, changes))
+}
+
+/// The value of a dispute, except that the recovery of a KMIP object keeps a compromise that it did not know of.
+fn adopted_value(state: &State, held: &Key, dispute: &Dispute) -> Option<Value> {
+    if let Some(Value::KmipState(returned)) = &dispute.value
+        && let Some(object) = held.recorded_kmip_object()
+        && object.compromise_date.is_some()
+        && returned.compromise_date.is_none()
+        && state.has_level(PARCELS_LEVEL)
+    {
+        return Some(Value::KmipState(Box::new(object.recovered(state.log_time()))));
+    }
+    dispute.value.clone()
 }
 
 /// Refuses to adopt an alias that would have no effect, because an alias is never taken from another key.

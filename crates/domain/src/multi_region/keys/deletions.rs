@@ -109,8 +109,10 @@ pub(super) fn follow_deletion(
         return None;
     }
 
-    // The primary may cancel its deletion before it hears of this copy's, which is then listed as dropped.
-    let id = if covers(&linked.disables, own) { id } else { own };
+    // Keep the id of this copy's deletion until the primary has heard of it. If the primary cancels its own
+    // deletion meanwhile, this one is then listed as dropped.
+    let unheard = key.link().map(|held| &held.scheduled_by);
+    let id = unheard.filter(|own| !covers(&linked.disables, own)).unwrap_or(id);
     link.scheduled_by = id.iter().take(REGIONS_MAX).cloned().collect();
     deletion
 }

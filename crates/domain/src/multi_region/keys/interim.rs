@@ -13,7 +13,7 @@ use crate::{Changes, State};
 /// Returns the copy with the record's settings, deletions of imported material and expiry times. `None` if it has them.
 pub(super) fn interim_copy(state: &State, held: &Key, record: &SharedRecord) -> Option<Key> {
     let mut key = with_newer_settings(state, held, record)
-        .filter(|key| key.settings() != held.settings())
+        .filter(|key| key.settings() != held.settings() || key.disputes() != held.disputes())
         .unwrap_or_else(|| held.clone());
     if let Some(import) = record.import.as_ref().filter(|_| held.is_protected_import()) {
         merge_terms(state, &mut key, &import.terms);

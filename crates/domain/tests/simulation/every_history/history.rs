@@ -508,7 +508,7 @@ impl History {
         (0..self.backups.len()).filter(move |site| dismissed != Some(*site))
     }
 
-    fn state(&self, site: usize) -> &State {
+    pub(super) fn state(&self, site: usize) -> &State {
         &self.world.regions[site].state
     }
 }

@@ -9,6 +9,10 @@ use super::subject::Call::{CancelDeletion, Give, Revoke, ScheduleDeletion};
 use super::subject::Kind;
 use crate::released_levels::MANAGEMENT_LEVEL;
 use crate::settings::newest_level;
+use kms_domain::model::history::SettleDisputes;
+use kms_domain::model::setting::Value;
+use kms_domain::vocabulary::KmipState;
+use kms_domain::{Command, Proposal};
 use kms_oracle::{Access, Told, Violation};
 
 const A: usize = 0;
@@ -250,6 +254,43 @@ fn promises_hold_when_both_partners_have_changed_a_deletion() {
         let history = play_in(Layout::PartnersAndWitness, kind, newest_level(), events);
         assert_eq!(history.judge(), Ok(()), "{:?}", history.events);
     }
+}
+
+/// Site A returns with a change of its own, and learns of B's Destroy and of its recovery only from the witness.
+#[test]
+fn recovery_from_a_parcel_opens_a_dispute_whose_adoption_keeps_a_later_compromise() {
+    let (destroy, recover) = (
+        |site| Call(ScheduleDeletion, site),
+        |site| Call(CancelDeletion, site),
+    );
+    let diverged = [FailOver(A, B), destroy(A), recover(A)];
+    let collected = [destroy(B), Isolate(B), Isolate(A), recover(B), Isolate(B)];
+    let compromised = [Isolate(A), Call(Revoke, B), Reconnect];
+    let play = |events: &[&[Event]]| {
+        play_in(
+            Layout::PartnersAndWitness,
+            Kind::KmipObject,
+            newest_level(),
+            &events.concat(),
+        )
+    };
+    assert!(play(&[&diverged, &collected]).lists(Told::Given(Access::Existence)));
+
+    let mut state = play(&[&diverged, &collected, &compromised]).state(B).clone();
+    let key = state.keys().next().unwrap().name;
+    let [dispute] = state.disputes_of(key.into()) else {
+        panic!("the object has no single dispute");
+    };
+    assert!(matches!(&dispute.value, Some(Value::KmipState(object)) if object.compromise_date.is_none()));
+
+    let adoption = Command::SettleDisputes(SettleDisputes {
+        record: key.into(),
+        setting: None,
+        adopts: true,
+    });
+    let proposal = Proposal::internal(state.log_time(), adoption);
+    state.apply(u64::MAX, &proposal).result.unwrap();
+    assert_eq!(state.kmip_object(&key).unwrap().1.state, KmipState::Compromised);
 }
 
 #[test]
