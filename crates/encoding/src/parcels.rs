@@ -2,7 +2,7 @@
 
 use kms_domain::model::command::EndGrant;
 use kms_domain::model::multi_region::RecordId;
-use kms_domain::model::parcels::{ChangeKind, Exchange, HeldParcel, QueuedChange, Unblocked};
+use kms_domain::model::parcels::{ChangeKind, Exchange, HeldParcel, KeyImportTerms, QueuedChange, Unblocked};
 use kms_domain::model::peer_keys::{KeyChange, PeerGrant, PeerKey};
 use kms_proto::internal::state::v1 as pb;
 use pb::record_id::Record;
@@ -24,6 +24,7 @@ messages! {
     PeerGrant => PeerGrantRow { region, key, id, grant, incarnation, own_incarnation };
     KeyChange => KeyChange { enabled, cancels_deletion, policy, replaced_policies, known };
     Unblocked => Unblocked { of, lifted };
+    KeyImportTerms => KeyImportTerms { key, terms };
 }
 
 numbers! {

@@ -4,7 +4,7 @@ use crate::model::command::{DisableLinkedKey, EndGrant};
 use crate::model::identity::Block;
 use crate::model::key::KeyName;
 use crate::model::multi_region::RecordId;
-use crate::model::parcels::{AcceptParcel, ChangeKind, QueuedChange, Unblocked};
+use crate::model::parcels::{AcceptParcel, ChangeKind, KeyImportTerms, QueuedChange, Unblocked};
 use crate::model::peer_blocks::{BlockTag, PeerBlock};
 use crate::model::peer_keys::{ChangePeerKey, PeerKey};
 use crate::{Command, State};
@@ -23,12 +23,15 @@ pub fn add_to_parcel(
         && state.queued_changes(&change.peer, change.number).next().is_none();
 
     match (change.kind, change.record) {
-        // A returning partner may have to refuse the record, but can always apply its disables.
+        // A returning partner may have to refuse the record, but can always apply its disables. A returning
+        // sender ships only its claim.
         (ChangeKind::Shipped, RecordId::Key(name)) if exchange.is_some_and(|row| row.is_partner) => {
             add_disables(state, parcel, name);
+            add_import_terms(state, parcel, name);
         }
         (ChangeKind::Regional, RecordId::Key(name)) => {
             add_disables(state, parcel, name);
+            add_import_terms(state, parcel, name);
             match state.key(&name) {
                 Some(key) if key.has_regional_settings() => {
                     parcel.keys.push(PeerKey {
@@ -89,6 +92,16 @@ fn add_disables(state: &State, parcel: &mut AcceptParcel, key: KeyName) {
             }
         }
         parcel.disables.push(DisableLinkedKey { key, reported });
+    }
+}
+
+fn add_import_terms(state: &State, parcel: &mut AcceptParcel, key: KeyName) {
+    if let Some(copy) = state.key(&key)
+        && copy.is_protected_import()
+        && !state.has_role(copy)
+    {
+        let terms = copy.import_terms().to_vec();
+        parcel.import_terms.push(KeyImportTerms { key, terms });
     }
 }
 

@@ -301,7 +301,7 @@ macro_rules! every_command {
             /// Applies another site's parcel.
             15 Edits AcceptParcel(Box<AcceptParcel>) {
                 from, incarnation, after, through, is_complete, keys, deleted_keys, grants, ended_grants, blocks,
-                unblocked, disables, key_changes, received
+                unblocked, disables, key_changes, received, import_terms
             } by accept_parcel::handle();
             /// Lists the lost revocations that a partner's records of this region's keys show.
             15 Assists ListLostRevocations(ListLostRevocations) { found, compared } by list_lost_revocations::handle();

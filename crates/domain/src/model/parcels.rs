@@ -7,7 +7,7 @@
 use super::command::{DisableLinkedKey, EndGrant};
 use super::grant::Grant;
 use super::identity::IdentityId;
-use super::key::KeyName;
+use super::key::{ImportTerm, KeyName};
 use super::multi_region::RecordId;
 use super::peer_blocks::PeerBlock;
 use super::peer_keys::{ChangePeerKey, PeerKey};
@@ -19,8 +19,8 @@ use std::sync::Arc;
 pub enum ChangeKind {
     /// The record is in the peer's outbox. The change leaves the queue when the record leaves the outbox.
     Shipped,
-    /// The id names something that no record carries: a copy's own settings and pending disables, a grant of a
-    /// multi-Region key, or the block of an identity.
+    /// The id names something that no record carries: a copy's own settings, pending disables and deletions
+    /// of material, a grant of a multi-Region key, or the block of an identity.
     Regional,
     /// The id names a key whose copy in a lost region a caller has changed here.
     ForLostRegion,
@@ -106,6 +106,17 @@ pub struct AcceptParcel {
     pub key_changes: Vec<ChangePeerKey>,
     /// See [`Exchange::received`]. The settings above include the receiver's changes up to this number.
     pub received: u64,
+    /// The imports and deletions of material that a copy of a protected key knows, while it cannot ship a record.
+    pub import_terms: Vec<KeyImportTerms>,
+}
+
+/// The [`ImportTerm`]s of one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyImportTerms {
+    /// The key.
+    pub key: KeyName,
+    /// All terms that the sender's copy has.
+    pub terms: Vec<ImportTerm>,
 }
 
 /// A block that the sender of a parcel no longer has.
@@ -202,6 +213,7 @@ impl AcceptParcel {
             disables: Vec::new(),
             key_changes: Vec::new(),
             received: 0,
+            import_terms: Vec::new(),
         }
     }
 

@@ -189,9 +189,9 @@ fn regional_changes(state: &State, changes: &Changes, is_urgent: bool) -> BTreeS
                 let before = state.key(name);
                 let is_new = after.has_regional_settings()
                     && before.is_none_or(|before| !has_same_settings(before, after));
-                let is_disabled =
-                    is_urgent && before.is_some_and(|before| gains_pending_disable(before, after));
-                records.extend((is_new || is_disabled).then_some(RecordId::Key(*name)));
+                let is_revoked = is_urgent
+                    && before.is_some_and(|before| gains_unshipped_revocation(state, before, after));
+                records.extend((is_new || is_revoked).then_some(RecordId::Key(*name)));
             }
             (RowKey::Key(name), _) if state.key(name).is_some_and(|key| key.has_regional_settings()) => {
                 records.insert(RecordId::Key(*name));
@@ -243,9 +243,12 @@ fn has_same_settings(before: &Key, after: &Key) -> bool {
         && before.disputes() == after.disputes()
 }
 
-fn gains_pending_disable(before: &Key, after: &Key) -> bool {
-    let both = before.link().zip(after.link_in_force());
-    both.is_some_and(|(before, after)| after.is_disable_pending && after.disables != before.disables)
+/// Whether a copy that ships no record gains a disable, or a deletion of imported material.
+fn gains_unshipped_revocation(state: &State, before: &Key, after: &Key) -> bool {
+    let links = before.link().zip(after.link_in_force());
+    let is_disabled =
+        links.is_some_and(|(before, after)| after.is_disable_pending && after.disables != before.disables);
+    is_disabled || (before.import_terms() != after.import_terms() && !state.has_role(after))
 }
 
 /// Drops the parcels that will never be fetched, because their recipient was restored or a region is unpaired.

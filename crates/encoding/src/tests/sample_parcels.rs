@@ -1,8 +1,8 @@
 //! Arbitrary rows and commands about parcels.
 
 use kms_domain::model::parcels::{
-    AcceptParcel, ChangeKind, Exchange, HeldParcel, QueueKeys, QueuedChange, RecordParcels, ReleaseParcels,
-    SetRecipients, Unblocked,
+    AcceptParcel, ChangeKind, Exchange, HeldParcel, KeyImportTerms, QueueKeys, QueuedChange, RecordParcels,
+    ReleaseParcels, SetRecipients, Unblocked,
 };
 use kms_domain::model::peer_keys::{ChangePeerKey, KeyChange, PeerGrant, PeerKey};
 
@@ -22,13 +22,14 @@ sampled! {
     PeerGrant { region, key, id, grant, incarnation, own_incarnation }
     KeyChange { enabled, cancels_deletion, policy, replaced_policies, known }
     Unblocked { of, lifted }
+    KeyImportTerms { key, terms }
     SetRecipients { sites, partners }
     QueueKeys { peer, incarnation, records, is_last }
     RecordParcels { peer, incarnation, through, left_under }
     ReleaseParcels { to, from, parcels }
     AcceptParcel {
         from, incarnation, after, through, is_complete, keys, deleted_keys, grants, ended_grants, blocks,
-        unblocked, disables, key_changes, received
+        unblocked, disables, key_changes, received, import_terms
     }
     ChangePeerKey { region, key, change }
 }

@@ -1,16 +1,17 @@
-//! Applies the settings of keys, the grants and the blocks in a parcel. Only a stand-in partner sends any.
+//! Applies the settings and import terms of keys, the grants and the blocks in a parcel. Only a stand-in partner sends any.
 
 use super::change_peer_key::apply_sent;
 use super::sending::current_exchange;
 use crate::commands::Outcome;
-use crate::limits::{BLOCKS_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
+use crate::limits::{BLOCKS_MAX, IMPORT_TERMS_PER_KEY_MAX, PEER_BLOCK_TEXT_BYTES_MAX, PEER_BLOCKS_MAX};
 use crate::model::identity::{Block, IdentityId};
 use crate::model::key::KeyName;
 use crate::model::multi_region::RecordId;
-use crate::model::parcels::{AcceptParcel, ChangeKind, Exchange};
+use crate::model::parcels::{AcceptParcel, ChangeKind, Exchange, KeyImportTerms};
 use crate::model::peer_blocks::PeerBlock;
 use crate::model::peer_keys::{KeyChange, PeerGrant, PeerKey};
 use crate::model::rows::{Row, RowKey};
+use crate::multi_region::keys::imports::accept_reported_terms;
 use crate::{Changes, KmsError, Reply, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub(crate) fn handle(state: &State, parcel: &AcceptParcel) -> Outcome {
 
     store_keys(state, &exchange, parcel, &mut changes);
     store_blocks(state, parcel, &mut changes);
+    merge_import_terms(state, parcel, &mut changes);
     changes.put(Row::Exchange(Arc::new(exchange)));
 
     // This is last, because it queues the results for the sender, which changes that row again.
@@ -88,6 +90,16 @@ fn store_keys(state: &State, exchange: &Exchange, parcel: &AcceptParcel, changes
     }
     for key in &parcel.deleted_keys {
         forget_key(state, parcel, *key, changes);
+    }
+}
+
+/// Merges the terms of each protected key that the sender has a copy of, by the rules for a replica's report.
+fn merge_import_terms(state: &State, parcel: &AcceptParcel, changes: &mut Changes) {
+    for KeyImportTerms { key, terms } in &parcel.import_terms {
+        let is_shared = state.key(key).is_some_and(|own| own.is_shared_with(&parcel.from));
+        if is_shared && terms.len() <= IMPORT_TERMS_PER_KEY_MAX {
+            accept_reported_terms(state, changes, (&parcel.from, parcel.incarnation), key, terms);
+        }
     }
 }
 

@@ -35,6 +35,9 @@ pub(crate) fn record_merged_changes(state: &State, proposal: &Proposal, changes:
         Command::AcceptIdentity(shipment) => found.compare_identity(shipment, changes),
         Command::AcceptShipment(shipment) => found.compare_keys(Some(&shipment.from), changes),
         Command::NoteReceipt(receipt) => found.compare_keys(Some(&receipt.from), changes),
+        Command::AcceptParcel(parcel) if !parcel.import_terms.is_empty() => {
+            found.compare_keys(Some(&parcel.from), changes)
+        }
         Command::AcceptGrant(shipment) => found.compare_grants(&shipment.from, changes),
         Command::DisableLinkedKey(disable) if !disable.reported.is_empty() => {
             found.compare_keys(None, changes)

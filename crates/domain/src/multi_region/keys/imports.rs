@@ -5,20 +5,21 @@
 //!
 //! **Imports and deletions** are [`ImportTerm`]s, which all copies merge. An import supersedes the terms that its site
 //! knows, and the strictest of the others applies. A deletion or an earlier expiry therefore wins over an import that did
-//! not know of it. The primary's record carries the terms, and a replica returns its own in its report.
+//! not know of it. The primary's record carries the terms, and a replica returns its own in its report. A
+//! partner also gets them in a parcel, because a returning primary sends no report until it has followed its successor.
 
 use super::incoming::RecordView;
 use super::protection::not_managed_here;
 use super::reports::report_imports;
 use super::shared_change::shared_change;
 use crate::limits::IMPORT_TERMS_PER_KEY_MAX;
-use crate::model::key::{ImportTerm, Key, Material, WrappedMaterial};
-use crate::model::multi_region::{MaterialInRecord, Shipment};
+use crate::model::key::{ImportTerm, Key, KeyName, Material, WrappedMaterial};
+use crate::model::multi_region::MaterialInRecord;
 use crate::model::rows::Row;
 use crate::multi_region::merging::keys::may_have_diverged;
 use crate::rules::keys::{count_authz_change, key_after};
 use crate::rules::materials::{erase_bytes, evict, import_of, material_after};
-use crate::vocabulary::{KeyArn, MaterialId, Timestamp};
+use crate::vocabulary::{Incarnation, KeyArn, MaterialId, RegionName, Timestamp};
 use crate::{Changes, KmsError, State};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -130,27 +131,28 @@ pub(super) fn accept_imports(
     }
 }
 
-/// Merges the terms in a replica's report. A replica that has never been the primary can only have deleted
-/// material. A former primary may also have acknowledged another replica's deletion during its handover.
-pub(super) fn accept_reported_terms(
+/// Merges the terms in a replica's report or a partner's parcel. A replica that has never been the primary can only
+/// have deleted material. A former primary may also have acknowledged another replica's deletion during its handover.
+pub(crate) fn accept_reported_terms(
     state: &State,
     changes: &mut Changes,
-    report: &Shipment<WrappedMaterial>,
+    (from, from_incarnation): (&RegionName, Incarnation),
+    name: &KeyName,
     terms: &[ImportTerm],
 ) {
-    let Some(held) = key_after(state, changes, &report.key).filter(|key| key.is_protected_import()) else {
+    let Some(held) = key_after(state, changes, name).filter(|key| key.is_protected_import()) else {
         return;
     };
     let was_primary = held
         .link()
-        .is_some_and(|link| link.former_primaries.contains(&report.from));
+        .is_some_and(|link| link.former_primaries.contains(from));
     let may_have_imported = held
         .multi_region
         .as_ref()
-        .is_some_and(|copy| may_have_diverged(state, &report.from, &copy.takeovers));
+        .is_some_and(|copy| may_have_diverged(state, from, &copy.takeovers));
     let is_plausible_deletion = |term: &ImportTerm| {
         let is_passed_on = was_primary && !term.is_superseded;
-        term.until == ImportTerm::DELETED && (term.author == report.from_incarnation || is_passed_on)
+        term.until == ImportTerm::DELETED && (term.author == from_incarnation || is_passed_on)
     };
     let mut accepted = terms.to_vec();
     accepted.retain(|term| may_have_imported || is_plausible_deletion(term));

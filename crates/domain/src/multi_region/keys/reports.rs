@@ -121,6 +121,7 @@ pub(crate) fn accept_import_report(
         return not_primary(multi_region, shipment);
     }
 
+    let sender = (&shipment.from, shipment.from_incarnation);
     let replica = multi_region
         .replicas
         .get(&shipment.from)
@@ -128,7 +129,7 @@ pub(crate) fn accept_import_report(
     let Some(replica) = replica else {
         // A released partner keeps its copy until its deletions have arrived.
         if key.is_protected_import() && multi_region.abandoned.contains_key(&shipment.from) {
-            accept_reported_terms(state, changes, shipment, report.terms);
+            accept_reported_terms(state, changes, sender, &shipment.key, report.terms);
             return AcceptOutcome::ImportsRecorded {
                 revision: report.revision,
             };
@@ -150,7 +151,7 @@ pub(crate) fn accept_import_report(
         });
     }
 
-    accept_reported_terms(state, changes, shipment, report.terms);
+    accept_reported_terms(state, changes, sender, &shipment.key, report.terms);
     AcceptOutcome::ImportsRecorded { revision }
 }
 

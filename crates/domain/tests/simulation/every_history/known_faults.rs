@@ -256,6 +256,25 @@ fn promises_hold_when_both_partners_have_changed_a_deletion() {
     }
 }
 
+/// The returning site has only a claim to ship, and the successor comes back while that site is down again.
+#[test]
+fn successor_erases_the_material_that_a_returning_partner_has_deleted() {
+    let events = [
+        FailOver(A, B),
+        Call(Give, B),
+        Isolate(B),
+        Call(Revoke, A),
+        Isolate(A),
+    ];
+    let history = play_in(
+        Layout::PartnersAndWitness,
+        Kind::ImportedMaterial,
+        newest_level(),
+        &events,
+    );
+    assert_eq!(history.judge(), Ok(()));
+}
+
 /// Site A returns with a change of its own, and learns of B's Destroy and of its recovery only from the witness.
 #[test]
 fn recovery_from_a_parcel_opens_a_dispute_whose_adoption_keeps_a_later_compromise() {
