@@ -30,7 +30,8 @@ pub const THREE_REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"
 /// The account that the local cluster's administrator belongs to.
 pub const ACCOUNT: &str = "111122223333";
 
-/// The time limit for a node to transfer leadership, drain its requests and exit. The systemd unit has the same one.
+/// The time limit for a node to transfer leadership, drain its requests and exit. The systemd unit has the
+/// same one.
 pub const STOP_WITHIN: Duration = Duration::from_secs(30);
 
 /// The size of each node's port range.

@@ -58,7 +58,8 @@ pub async fn move_clocks(cluster: &Cluster, region: &str, offset_ms: i64) -> any
         let time = cluster.status(&leader).await?.log_time;
         ensure!(time.unwrap_or_default().seconds > target, "it is {time:?}");
 
-        // Until a node knows the region's new time, it assumes that its own clock is wrong, and rejects new signatures.
+        // Until a node knows the region's new time, it assumes that its own clock is wrong, and rejects new
+        // signatures.
         for node in cluster.nodes_of(region) {
             if let Ok(status) = cluster.status(&node).await {
                 let Some(ahead_ms) = status.clock_offset_ms else {

@@ -24,7 +24,7 @@ pub fn add_to_parcel(
 
     match (change.kind, change.record) {
         // A returning partner may have to refuse the record, but can always apply its disables. A returning
-        // sender ships only its claim.
+        // sender ships only its claim, so its import terms go here too.
         (ChangeKind::Shipped, RecordId::Key(name)) if exchange.is_some_and(|row| row.is_partner) => {
             add_disables(state, parcel, name);
             add_import_terms(state, parcel, name);

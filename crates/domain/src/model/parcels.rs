@@ -106,7 +106,7 @@ pub struct AcceptParcel {
     pub key_changes: Vec<ChangePeerKey>,
     /// See [`Exchange::received`]. The settings above include the receiver's changes up to this number.
     pub received: u64,
-    /// The imports and deletions of material that a copy of a protected key knows, while it cannot ship a record.
+    /// The imports and deletions of material that its copies without the primary role know.
     pub import_terms: Vec<KeyImportTerms>,
 }
 

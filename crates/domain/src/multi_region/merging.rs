@@ -130,7 +130,8 @@ impl Merge<'_> {
         }
     }
 
-    /// Returns the `combined` state of a KMIP object as recovered, if one version may have undone its Destroy.
+    /// Returns the `combined` state of a KMIP object as recovered, if one version may have undone its
+    /// Destroy.
     ///
     /// A destroyed version can itself combine several edits, and does not show which was the Destroy. If the
     /// other version knows any of those edits, only an operator can decide.

@@ -243,7 +243,7 @@ fn has_same_settings(before: &Key, after: &Key) -> bool {
         && before.disputes() == after.disputes()
 }
 
-/// Whether a copy that ships no record gains a disable, or a deletion of imported material.
+/// Whether a copy that ships no record gains a disable, or changes its import terms.
 fn gains_unshipped_revocation(state: &State, before: &Key, after: &Key) -> bool {
     let links = before.link().zip(after.link_in_force());
     let is_disabled =

@@ -68,6 +68,11 @@ impl State {
             .is_some_and(|known| lacks_any(self, known, reported))
     }
 
+    /// Whether `partner` has a copy of the key at which callers can revoke it.
+    pub(crate) fn shares_revocations_with(&self, partner: &RegionName, key: &KeyName) -> bool {
+        self.disables_of(key, partner).is_some()
+    }
+
     /// Returns `None` unless the key is linked here and has a copy in `partner`. A released copy of a protected key
     /// counts until it is erased.
     fn disables_of(&self, name: &KeyName, partner: &RegionName) -> Option<&[SharedDisable]> {

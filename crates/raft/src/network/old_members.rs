@@ -3,8 +3,8 @@
 //! A leader raises its region to the floor with only a quorum, which cannot be undone. Because of this check, that
 //! happens only once a majority has been upgraded. Until then an upgraded node takes no part, and can be rolled back.
 //!
-//! At the floor, an old binary stops when it reads the entry that raised the level, or a snapshot. Release 0.1.0 would
-//! accept the snapshot, so the leader asks for a member's level before it sends one.
+//! At the floor, an old binary stops when it reads the entry that raised the level, or a snapshot. Release
+//! 0.1.0 would accept the snapshot, so the leader asks for a member's level before it sends one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

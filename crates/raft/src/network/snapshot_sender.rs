@@ -122,8 +122,8 @@ async fn offer_snapshot(
         })
         .await?;
 
-    // Release 0.1.0, which reports no level, is the only one that installs a snapshot of a level that it lacks. It
-    // would skip the entry that stops it, and then apply the log by its own rules.
+    // Release 0.1.0, which reports no level, is the only one that installs a snapshot of a level that it
+    // lacks. It would skip the entry that stops it, and then apply the log by its own rules.
     if peer.level_of(&progress).await? == 0 {
         return Err(CallError::TooOld(peer.node_id()));
     }

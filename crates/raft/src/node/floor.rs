@@ -56,8 +56,9 @@ impl Core {
         let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
         let mut proposal = Proposal::internal((self.clock)().corrected, command);
 
-        // Release 0.1.0 accepts any level, and would keep serving from an unconverted state. It stops at an entry that
-        // it cannot decode, so add a guard on an IAM id. No resource has this id, so the guard always holds.
+        // Release 0.1.0 accepts any level, and would keep serving from an unconverted state. It stops at an
+        // entry that it cannot decode, so add a guard on an IAM id. No resource has this id, so the guard
+        // always holds.
         let absent = IamId::from_random(IamKind::Provider, [0; _]);
         proposal.guard.iam.push((absent, None));
 

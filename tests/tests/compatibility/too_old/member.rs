@@ -149,7 +149,8 @@ async fn return_after_the_upgrade(release: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that a node of the first release stays at its level and serves nobody, and that status says what to do.
+/// Checks that a node of the first release stays at its level and serves nobody, and that status says what to
+/// do.
 async fn expect_no_snapshot(cluster: &Cluster, node: &NodeName, ciphertext: &[u8]) -> anyhow::Result<()> {
     until("the leader to ignore the old node", SETTLED, || async {
         let leader = cluster.leader(EAST).await?;

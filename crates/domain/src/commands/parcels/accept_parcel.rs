@@ -1,4 +1,5 @@
-//! Applies the settings and import terms of keys, the grants and the blocks in a parcel. Only a stand-in partner sends any.
+//! Applies the settings and import terms of keys, the grants and the blocks in a parcel. Only a stand-in
+//! partner sends any.
 
 use super::change_peer_key::apply_sent;
 use super::sending::current_exchange;
@@ -93,11 +94,12 @@ fn store_keys(state: &State, exchange: &Exchange, parcel: &AcceptParcel, changes
     }
 }
 
-/// Merges the terms of each protected key that the sender has a copy of, by the rules for a replica's report.
+/// Merges the terms of each protected key that the sender has a copy of. A dismissed sender is ignored,
+/// because a returning owner may still list its copy.
 fn merge_import_terms(state: &State, parcel: &AcceptParcel, changes: &mut Changes) {
     for KeyImportTerms { key, terms } in &parcel.import_terms {
-        let is_shared = state.key(key).is_some_and(|own| own.is_shared_with(&parcel.from));
-        if is_shared && terms.len() <= IMPORT_TERMS_PER_KEY_MAX {
+        let is_holder = state.is_member(&parcel.from) && state.shares_revocations_with(&parcel.from, key);
+        if is_holder && terms.len() <= IMPORT_TERMS_PER_KEY_MAX {
             accept_reported_terms(state, changes, (&parcel.from, parcel.incarnation), key, terms);
         }
     }

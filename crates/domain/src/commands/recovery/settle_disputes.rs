@@ -135,7 +135,8 @@ fn settle_key(state: &State, held: &Key, selected: &[&Dispute], adopted: &[&Disp
     Ok((reply, changes))
 }
 
-/// The value of a dispute, except that the recovery of a KMIP object keeps a compromise that it did not know of.
+/// The value of a dispute, except that the recovery of a KMIP object keeps a compromise that it did not know
+/// of.
 fn adopted_value(state: &State, held: &Key, dispute: &Dispute) -> Option<Value> {
     if let Some(Value::KmipState(returned)) = &dispute.value
         && let Some(object) = held.recorded_kmip_object()

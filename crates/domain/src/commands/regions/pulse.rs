@@ -122,8 +122,9 @@ fn may_delete(state: &State, name: &KeyName) -> bool {
         let decides = !state.is_partner_copy(key) || key.was_destroyed() || state.has_dismissed_owner(key);
         // The row of an orphan looks settled until its claim starts.
         let is_orphan = key.owner().is_some() && !key.was_destroyed() && !state.has_role(key);
-        // A site has recovered this KMIP object, and an operator has yet to decide. A replica waits too, because
-        // it may have the only record of the recovery. Nobody can decide for an object that was erased before.
+        // A site has recovered this KMIP object, and an operator has yet to decide. A replica waits too,
+        // because it may have the only record of the recovery. Nobody can decide for an object that was
+        // erased before.
         let is_disputed = key.kmip.is_some() && !key.disputes().is_empty() && !key.was_destroyed();
         decides
             && !((is_orphan || is_disputed) && state.has_level(CANCELLATIONS_LEVEL))

@@ -6,7 +6,8 @@
 //! **Imports and deletions** are [`ImportTerm`]s, which all copies merge. An import supersedes the terms that its site
 //! knows, and the strictest of the others applies. A deletion or an earlier expiry therefore wins over an import that did
 //! not know of it. The primary's record carries the terms, and a replica returns its own in its report. A
-//! partner also gets them in a parcel, because a returning primary sends no report until it has followed its successor.
+//! partner also gets them in a parcel, because a returning primary sends no report until it has followed its
+//! successor.
 
 use super::incoming::RecordView;
 use super::protection::not_managed_here;
@@ -131,8 +132,9 @@ pub(super) fn accept_imports(
     }
 }
 
-/// Merges the terms in a replica's report or a partner's parcel. A replica that has never been the primary can only
-/// have deleted material. A former primary may also have acknowledged another replica's deletion during its handover.
+/// Merges the terms in a replica's report or a partner's parcel. A replica that has never been the primary
+/// can only have deleted material. A former primary may also have acknowledged another replica's deletion
+/// during its handover.
 pub(crate) fn accept_reported_terms(
     state: &State,
     changes: &mut Changes,

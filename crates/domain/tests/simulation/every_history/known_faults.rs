@@ -218,7 +218,8 @@ fn promises_hold_in_longer_histories() {
     }
 }
 
-/// In each history, a returning partner takes a record from a parcel before its own changes have reached the primary.
+/// In each history, a returning partner takes a record from a parcel before its own changes have reached the
+/// primary.
 #[test]
 fn promises_hold_when_both_partners_have_changed_a_deletion() {
     let (schedule, cancel) = (
@@ -275,7 +276,8 @@ fn successor_erases_the_material_that_a_returning_partner_has_deleted() {
     assert_eq!(history.judge(), Ok(()));
 }
 
-/// Site A returns with a change of its own, and learns of B's Destroy and of its recovery only from the witness.
+/// Site A returns with a change of its own, and learns of B's Destroy and of its recovery only from the
+/// witness.
 #[test]
 fn recovery_from_a_parcel_opens_a_dispute_whose_adoption_keeps_a_later_compromise() {
     let (destroy, recover) = (
