@@ -1,7 +1,9 @@
 //! Queries about this region's copy of a multi-Region key.
 
 use super::State;
-use crate::feature_level::{DELETION_NOTICES_LEVEL, PROTECTED_IMPORTS_LEVEL, REFORM_COUNCIL_LEVEL};
+use crate::feature_level::{
+    CANCELLATIONS_LEVEL, DELETION_NOTICES_LEVEL, PROTECTED_IMPORTS_LEVEL, REFORM_COUNCIL_LEVEL,
+};
 use crate::model::key::{Key, KeyName, Material};
 use crate::model::multi_region::{MultiRegion, RecordStamp, Role};
 use crate::model::recovery::FailoverProgress;
@@ -92,8 +94,14 @@ pub(crate) fn has_newer_record(state: &State, copy: &MultiRegion, held: &RecordS
     let is_converted_again =
         |known: &RecordStamp| known.epoch.counter == 0 && state.has_level(PROTECTED_IMPORTS_LEVEL);
 
+    // A restored owner takes the role without its successor's record if that successor is lost too.
+    let is_of_lost_successor = copy.link.as_ref().is_some_and(|link| link.owner.is_some())
+        && state.ended_by(&held.epoch).is_some()
+        && state.has_level(CANCELLATIONS_LEVEL);
+
     let is_before = |known: &RecordStamp| {
-        known < held && (known.epoch == held.epoch || is_before_loss(known) || is_converted_again(known))
+        let is_missed = known.epoch == held.epoch || is_before_loss(known) || is_converted_again(known);
+        known < held && (is_missed || is_of_lost_successor)
     };
     state.has_level(REFORM_COUNCIL_LEVEL) && copy.takeovers.iter().any(|takeover| is_before(&takeover.stamp))
 }

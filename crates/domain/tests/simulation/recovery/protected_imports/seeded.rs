@@ -36,6 +36,15 @@ fn sites_converge_in_rare_orders() {
     }
 }
 
+/// The owner is restored from before the first import, and takes the role while its successor is lost. It has no
+/// material with which it could check that the successor has a copy.
+#[test]
+fn lost_successor_rejoins_a_restored_owner_without_material() {
+    let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
+    run_seed(Levels::newest(), 3_506, &mut workload, &mut Coverage::default())
+        .assert_history(0x3b78_2f80_b093_22e6);
+}
+
 /// Creates an imported key in `here`, for itself or for another region, or else imports, deletes or rotates material.
 fn change_imports(world: &mut World, here: usize) {
     let state = world.regions[here].state.clone();
