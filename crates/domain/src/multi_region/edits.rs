@@ -20,10 +20,14 @@ pub(crate) fn record_edits(state: &State, command: &Command, changes: &mut Chang
         return;
     }
 
-    // Changes from another region arrive with their history.
+    // Changes from another region arrive with their history. A policy in a parcel says which ones it replaces,
+    // and must end no other dispute.
     let is_local = !matches!(
         command,
-        Command::AcceptShipment(_) | Command::NoteReceipt(_) | Command::AcceptIdentity(_)
+        Command::AcceptShipment(_)
+            | Command::NoteReceipt(_)
+            | Command::AcceptIdentity(_)
+            | Command::AcceptParcel(_)
     );
     for key in changes.keys_mut() {
         begin_key_history(state, command, key);
