@@ -36,7 +36,14 @@ pub(crate) fn accept_release(
     let epoch = &notice.stamp.epoch;
     let leads_to_sender =
         |copy: &MultiRegion| links(state, state.last_valid_epoch(copy), epoch, &notice.proofs);
-    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held, epoch))
+
+    // A successor's epoch advances when it requests a copy for the recreated owner, even if a release
+    // is still on its way.
+    let followed = held.multi_region.as_deref().map(|copy| &copy.epoch);
+    let since = followed
+        .filter(|own| own.region == *from && *own < epoch && state.has_level(CANCELLATIONS_LEVEL))
+        .unwrap_or(epoch);
+    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held, since))
         && held.multi_region.as_deref().is_some_and(leads_to_sender);
     let is_from_owner =
         (held.owner() == Some(from) || is_from_successor) && epoch.region == *from && !state.is_lost(from);

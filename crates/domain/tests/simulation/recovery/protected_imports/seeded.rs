@@ -45,6 +45,14 @@ fn lost_successor_rejoins_a_restored_owner_without_material() {
         .assert_history(0x3b78_2f80_b093_22e6);
 }
 
+/// The owner is dismissed and recreated while the successor's release of a third site's copy is under way.
+#[test]
+fn successors_release_arrives_after_the_owner_was_recreated() {
+    let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
+    run_seed(Levels::newest(), 3_977, &mut workload, &mut Coverage::default())
+        .assert_history(0xb002_2677_6735_a430);
+}
+
 /// Creates an imported key in `here`, for itself or for another region, or else imports, deletes or rotates material.
 fn change_imports(world: &mut World, here: usize) {
     let state = world.regions[here].state.clone();
