@@ -61,6 +61,11 @@ pub(crate) fn create_replica(
             tombstone.abandoned.clear();
         }
         put_tombstone(state, changes, tombstone);
+
+        // Ending a notice removes its outbox row, which the new copy's first report shares.
+        if state.has_level(PARCELS_LEVEL) {
+            report_imports(state, changes, &mut key);
+        }
     }
 
     changes.put(Row::Key(Arc::new(key)));

@@ -53,6 +53,14 @@ fn successors_release_arrives_after_the_owner_was_recreated() {
         .assert_history(0xb002_2677_6735_a430);
 }
 
+/// The owner has erased the key and still owes its successor the notice, when that site gives it a new copy.
+#[test]
+fn new_copy_reports_its_material_in_place_of_a_notice() {
+    let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
+    run_seed(Levels::newest(), 7_764, &mut workload, &mut Coverage::default())
+        .assert_history(0x95cf_63cb_4eb8_83e2);
+}
+
 /// Creates an imported key in `here`, for itself or for another region, or else imports, deletes or rotates material.
 fn change_imports(world: &mut World, here: usize) {
     let state = world.regions[here].state.clone();
