@@ -20,8 +20,8 @@ pub(crate) fn record_edits(state: &State, command: &Command, changes: &mut Chang
         return;
     }
 
-    // Changes from another region arrive with their history. A policy in a parcel says which ones it replaces,
-    // and must end no other dispute.
+    // Changes from another region arrive with their history. A policy in a parcel says which ones it
+    // replaces, and must end no other dispute.
     let is_local = !matches!(
         command,
         Command::AcceptShipment(_)

@@ -8,6 +8,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
+use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::model::command::{PutKeyPolicy, ScheduleKeyDeletion, SetAlias};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::lost_revocations::{Revocation, SettleLostRevocation};
@@ -372,7 +373,7 @@ fn delete_and_recover(world: &mut World) -> usize {
 #[test]
 fn released_site_does_not_yield_a_role_that_it_has_taken() {
     run_seed(
-        Levels::newest(),
+        Levels::fixed(PARCELS_LEVEL),
         5_129,
         &mut run_randomly,
         &mut Coverage::default(),

@@ -5,6 +5,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::protected_keys::{run_randomly_with, run_seed, run_seeds};
 use crate::simulation::recovery::site_changes::Coverage;
+use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::vocabulary::KeyOrigin;
 
 #[test]
@@ -12,8 +13,7 @@ fn imported_keys_keep_the_invariants_and_converge() {
     run_seeds(|world| run_randomly_with(world, change_imports));
 }
 
-/// These seeds lose or restore a site at rare moments, which the default seeds do not reach. They do so only at the
-/// level at which they were found, because a later one sends more messages.
+/// These seeds lose or restore a site at rare moments, which the default seeds do not reach.
 #[test]
 fn sites_converge_in_rare_orders() {
     for (seed, fingerprint) in [
@@ -25,14 +25,7 @@ fn sites_converge_in_rare_orders() {
         (5_876, 0x7ac3_e086_b2fc_a2fb),
         (7_101, 0x997c_559a_624f_3011),
     ] {
-        let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
-        run_seed(
-            Levels::fixed(MANAGEMENT_LEVEL),
-            seed,
-            &mut workload,
-            &mut Coverage::default(),
-        )
-        .assert_history(fingerprint);
+        reproduce(MANAGEMENT_LEVEL, seed, fingerprint);
     }
 }
 
@@ -40,25 +33,26 @@ fn sites_converge_in_rare_orders() {
 /// material with which it could check that the successor has a copy.
 #[test]
 fn lost_successor_rejoins_a_restored_owner_without_material() {
-    let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
-    run_seed(Levels::newest(), 3_506, &mut workload, &mut Coverage::default())
-        .assert_history(0x3b78_2f80_b093_22e6);
+    reproduce(PARCELS_LEVEL, 3_506, 0x3b78_2f80_b093_22e6);
 }
 
-/// The owner is dismissed and recreated while the successor's release of a third site's copy is under way.
+/// The owner is dismissed and recreated while the successor's release of a third site's copy is in progress.
 #[test]
 fn successors_release_arrives_after_the_owner_was_recreated() {
-    let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
-    run_seed(Levels::newest(), 3_977, &mut workload, &mut Coverage::default())
-        .assert_history(0xb002_2677_6735_a430);
+    reproduce(PARCELS_LEVEL, 3_977, 0xb002_2677_6735_a430);
 }
 
 /// The owner has erased the key and still owes its successor the notice, when that site gives it a new copy.
 #[test]
 fn new_copy_reports_its_material_in_place_of_a_notice() {
+    reproduce(PARCELS_LEVEL, 7_764, 0x95cf_63cb_4eb8_83e2);
+}
+
+/// A seed gives its history only at the level at which it was found, because a later one sends more messages.
+fn reproduce(level: u32, seed: u64, fingerprint: u64) {
     let mut workload = |world: &mut World| run_randomly_with(world, change_imports);
-    run_seed(Levels::newest(), 7_764, &mut workload, &mut Coverage::default())
-        .assert_history(0x95cf_63cb_4eb8_83e2);
+    let mut coverage = Coverage::default();
+    run_seed(Levels::fixed(level), seed, &mut workload, &mut coverage).assert_history(fingerprint);
 }
 
 /// Creates an imported key in `here`, for itself or for another region, or else imports, deletes or rotates material.
