@@ -134,12 +134,14 @@ pub(crate) fn save_rolled_back_changes(
     let copy = held.multi_region.as_deref();
     let was_lost = |copy: &&MultiRegion| {
         // A backup can have changes to a protected key that were acknowledged while its partner was down.
-        let is_ahead = held.owner().is_some()
+        let may_be_ahead = held.owner().is_some()
             && record
                 .takeovers
                 .iter()
                 .any(|known| known.stamp.epoch == copy.epoch);
-        copy.role == Role::Primary && (!copy.unconfirmed || is_ahead) && state.ended_by(&copy.epoch).is_some()
+        copy.role == Role::Primary
+            && (!copy.unconfirmed || may_be_ahead)
+            && state.ended_by(&copy.epoch).is_some()
     };
     let Some(copy) = copy.filter(was_lost) else {
         return;
@@ -150,10 +152,15 @@ pub(crate) fn save_rolled_back_changes(
 
     let mut rolled_back = saved_changes(state, held.name);
 
+    // A copy from a backup can be older than what the survivors knew. Later calls have then replaced its
+    // settings, which must not be applied again.
     let last = copy.stamp();
+    let is_newer = |takeover: &Takeover| takeover.stamp.epoch == last.epoch && takeover.stamp > last;
+    let is_outdated = state.has_level(CANCELLATIONS_LEVEL) && record.takeovers.iter().any(is_newer);
+
     let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
-    if known.is_none_or(|known| known.stamp < last) {
+    if !is_outdated && known.is_none_or(|known| known.stamp < last) {
         add_shared_changes(state, &mut rolled_back, held, record, known);
     }
 

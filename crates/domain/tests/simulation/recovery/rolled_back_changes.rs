@@ -2,12 +2,15 @@
 //! saves them so that an operator can reapply them. It does not save replicated changes, even if the
 //! successor has overwritten them since.
 
+use super::failover::{promote, rotate};
+use super::protected_keys::{fail_back, protected, restore, states};
+use super::restored_together::delete;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
-use kms_domain::Command;
 use kms_domain::model::command::{EnableKeyRotation, RotateKey, SettleAside};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::recovery::{RolledBackChanges, RotationSetting};
+use kms_domain::{Command, KeyState, State};
 use std::collections::BTreeMap;
 
 /// The region that is lost. `SUCCESSOR` takes over its keys.
@@ -77,6 +80,65 @@ fn unreplicated_changes_are_saved_and_can_be_reapplied() {
     assert_eq!(rolled_back(&world), []);
 }
 
+/// The old settings in a backup are not changes, and applying them again would undo newer ones.
+#[test]
+fn backup_that_is_older_than_the_takeover_has_nothing_to_roll_back() {
+    let (first_loss, protected_key, _) = protected();
+    let mut second_loss = first_loss.fork();
+    fail_over(&mut second_loss);
+    fail_back(&mut second_loss);
+
+    for (mut world, key) in [
+        world_with_a_key(),
+        (first_loss, protected_key),
+        (second_loss, protected_key),
+    ] {
+        rotate(&mut world, LOST, key);
+        rotate_every(&mut world, LOST, key, 200);
+        world.converge();
+        let backup = world.regions[LOST].state.clone();
+
+        rotate(&mut world, LOST, key);
+        rotate_every(&mut world, LOST, key, 300);
+        fail_over_and_restore(&mut world, &backup);
+        assert_eq!(rolled_back(&world), []);
+    }
+}
+
+#[test]
+fn deletion_that_was_cancelled_after_the_backup_is_not_rolled_back() {
+    let (mut world, key, _) = protected();
+    delete(&mut world, LOST, &key);
+    world.converge();
+    let backup = world.regions[LOST].state.clone();
+
+    world.propose_now(LOST, Command::CancelKeyDeletion(key)).unwrap();
+    world.propose_now(LOST, Command::EnableKey(key)).unwrap();
+    fail_over_and_restore(&mut world, &backup);
+    assert_eq!(rolled_back(&world), []);
+
+    fail_back(&mut world);
+    assert_eq!(states(&world, &key), [Some(KeyState::Enabled); 2]);
+}
+
+/// The successor's backup is from the time when it stood in, and it has given the key back since.
+#[test]
+fn backup_that_is_older_than_a_failback_has_nothing_to_roll_back() {
+    let (mut world, key, _) = protected();
+    fail_over(&mut world);
+    rotate(&mut world, SUCCESSOR, key);
+    rotate_every(&mut world, SUCCESSOR, key, 200);
+    let backup = world.regions[SUCCESSOR].state.clone();
+
+    fail_back(&mut world);
+    rotate_every(&mut world, LOST, key, 300);
+    world.converge();
+    promote(&mut world, SUCCESSOR, [LOST, 2]);
+    restore(&mut world, SUCCESSOR, &backup);
+    world.recover_and_converge(&[SUCCESSOR]);
+    assert_eq!(world.regions[SUCCESSOR].state.rolled_back_changes().next(), None);
+}
+
 fn world_with_a_key() -> (World, KeyName) {
     let mut world = World::new(1, 3, NetworkQuality::RELIABLE);
     world.form_council();
@@ -111,6 +173,14 @@ fn fail_over(world: &mut World) {
     for _ in 0..8 {
         world.round();
     }
+}
+
+/// Replicates every change, loses the region, and restores it after the failover.
+fn fail_over_and_restore(world: &mut World, backup: &State) {
+    world.converge();
+    fail_over(world);
+    restore(world, LOST, backup);
+    world.recover_and_converge(&[LOST]);
 }
 
 fn reconnect_lost_region(world: &mut World) {

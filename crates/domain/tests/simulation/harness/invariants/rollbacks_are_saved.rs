@@ -3,6 +3,7 @@
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
 use crate::simulation::harness::region::SimRegion;
+use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{MultiRegion, RecordStamp, Role};
 use kms_domain::model::rows::{Row, RowKey};
@@ -53,8 +54,29 @@ impl RollbacksAreSaved {
         copy: &MultiRegion,
     ) -> Result<(), String> {
         let state = &entry.here.state;
-        let was_lost = was.role == Role::Primary && !was.unconfirmed && state.ended_by(&was.epoch).is_some();
+        let was_lost = was.role == Role::Primary && state.ended_by(&was.epoch).is_some();
         if !was_lost || has_split_brain(entry.regions) {
+            return Ok(());
+        }
+
+        let takeovers = copy
+            .takeovers
+            .iter()
+            .filter(|known| known.stamp.epoch == was.epoch);
+        let survived = takeovers.map(|known| known.stamp.shared_revision).max();
+        let (earlier, saved) = saved_changes(entry, &before.name);
+
+        // A copy from an old backup has nothing that the survivors lack.
+        if survived.is_some_and(|revision| revision > was.shared_revision) {
+            if saved != earlier && entry.here.region().feature_level >= CANCELLATIONS_LEVEL {
+                return Err(format!(
+                    "{} saved {saved:?} as rolled back for {}, whose copy was outdated",
+                    entry.here.name, before.name.key_id
+                ));
+            }
+            return Ok(());
+        }
+        if was.unconfirmed {
             return Ok(());
         }
 
@@ -62,11 +84,6 @@ impl RollbacksAreSaved {
         // then shows which ones had survived.
         let losses = state.losses().map(|loss| loss.resolutions.len()).sum::<usize>();
         let forgets = |region: &SimRegion| region.restored || region.state.tombstone(&before.name).is_some();
-        let takeovers = copy
-            .takeovers
-            .iter()
-            .filter(|known| known.stamp.epoch == was.epoch);
-        let survived = takeovers.map(|known| known.stamp.shared_revision).max();
         let replicated = if losses == 1 && !entry.regions.iter().any(forgets) {
             survived.and(self.replicated.get(&(before.name, was.epoch.clone())).copied())
         } else {
@@ -74,7 +91,6 @@ impl RollbacksAreSaved {
         };
 
         let own = settings(before);
-        let (earlier, saved) = saved_changes(entry, &before.name);
         let stamp = replicated.map(|shared_revision| RecordStamp {
             epoch: was.epoch.clone(),
             shared_revision,
