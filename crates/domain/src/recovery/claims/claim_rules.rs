@@ -54,8 +54,8 @@ named_rules! {
         /// The claimant is restored and is not a replica of this primary. Reply `Gone`. If its record is
         /// newer than what was known at a failover, or the key is protected, the `Returned` rules apply instead.
         RestoredNotWanted,
-        /// The restored replica's epoch has ended, and it has materials that this primary lacks. Reply
-        /// `MaterialsWanted`.
+        /// The restored copy's epoch has ended, and it has materials that this primary lacks. Reply
+        /// `MaterialsWanted`. If the claimant has proved its copy, this precedes the previous rule's `Gone`.
         RestoredHasMaterials,
         /// The restored replica has the recorded incarnation, is not released, and has acknowledged no record.
         /// Queue the record, which confirms it, and reply `Stale`.
@@ -216,14 +216,22 @@ impl ClaimCase<'_> {
         if self.status == CopyStatus::Replica || may_have_left {
             return ClaimRule::RestoredNotPrimary;
         }
+
+        let has_materials = self.claimed_epoch_has_ended() && self.claimant_has_new_materials();
         let Some(replica) = copy.replicas.get(self.from) else {
-            return if has_newer_record(state, copy, &claim.stamp) || self.held.owner().is_some() {
-                self.classify_returned()
+            if has_newer_record(state, copy, &claim.stamp) || self.held.owner().is_some() {
+                return self.classify_returned();
+            }
+
+            // A restored primary that has taken the role again may not know its own successor. The stamps do
+            // not tell that copy from a deleted replica, so it is discarded, but its materials are kept.
+            return if has_materials && self.claimant_proves_copy() && state.has_level(CANCELLATIONS_LEVEL) {
+                ClaimRule::RestoredHasMaterials
             } else {
                 ClaimRule::RestoredNotWanted
             };
         };
-        if self.claimed_epoch_has_ended() && self.claimant_has_new_materials() {
+        if has_materials {
             return ClaimRule::RestoredHasMaterials;
         }
         // A pending release would hold up the record, and the claimant refuses that release until it is confirmed.

@@ -1,6 +1,7 @@
 //! All regions are restored from backups and reconcile with each other. Each test is a regression scenario
 //! taken from a random run.
 
+use super::failover::{promote, rotate};
 use super::reformed_council::reform_council;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -137,6 +138,55 @@ fn later_primary_is_kept_although_no_founder_knows_it() {
         }
         world.assert_converged();
     }
+}
+
+/// The founders have the resolution of the first failover, but no record that lists its successor.
+#[test]
+fn successor_that_no_founder_knows_contributes_its_material() {
+    let mut world = world(1, 3);
+    let Command::CreateKey(create) = world.create_key(0) else {
+        unreachable!("create_key returns CreateKey");
+    };
+    let key = create.name;
+    world.propose_now(0, Command::CreateKey(create)).unwrap();
+    let before = backups(&world);
+
+    let replicate = world.replicate_key(key, world.regions[2].name.clone());
+    world.propose_now(0, replicate).unwrap();
+    world.converge();
+    promote(&mut world, 0, [2, 1]);
+    let material = rotate(&mut world, 2, key);
+    let after = backups(&world);
+
+    restore(&mut world, &[&before[0], &after[1], &after[2]], &[0, 1]);
+    lift_all_fences(&mut world);
+    world.recover_and_converge(&[2]);
+    assert!(world.regions[0].state.material(&key, &material).is_some());
+}
+
+/// The stamps are like those of the previous test, but the primary has known and deleted this replica.
+#[test]
+fn deleted_replica_of_a_former_successor_does_not_return() {
+    let mut world = world(1, 3);
+    let key = key_of(&mut world, 0);
+    promote(&mut world, 0, [2, 1]);
+    world.regions[0].cut_off = false;
+    world.converge();
+    let backup = world.regions[2].state.clone();
+
+    begin_move(&mut world, &key, 2, 1);
+    world.converge();
+    destroy(&mut world, 2, &key);
+    world.converge();
+    promote(&mut world, 0, [1, 2]);
+    world.regions[0].cut_off = false;
+    world.converge();
+    begin_move(&mut world, &key, 1, 0);
+    world.converge();
+
+    super::protected_keys::restore(&mut world, 2, &backup);
+    world.recover_and_converge(&[2]);
+    assert_eq!(role(&world, 2, &key), None);
 }
 
 #[test]
