@@ -40,10 +40,10 @@ pub(crate) fn accept_release(
     // A successor's epoch advances when it requests a copy for the recreated owner, even if a release
     // is still on its way.
     let followed = held.multi_region.as_deref().map(|copy| &copy.epoch);
-    let since = followed
+    let earliest = followed
         .filter(|own| own.region == *from && *own < epoch && state.has_level(CANCELLATIONS_LEVEL))
         .unwrap_or(epoch);
-    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held, since))
+    let is_from_successor = (state.has_dismissed_owner(held) || state.had_dismissed_owner(held, earliest))
         && held.multi_region.as_deref().is_some_and(leads_to_sender);
     let is_from_owner =
         (held.owner() == Some(from) || is_from_successor) && epoch.region == *from && !state.is_lost(from);

@@ -133,12 +133,15 @@ pub(crate) fn save_rolled_back_changes(
 ) {
     let copy = held.multi_region.as_deref();
     let was_lost = |copy: &&MultiRegion| {
-        // A backup can have changes to a protected key that were acknowledged while its partner was down.
-        let may_be_ahead = held.owner().is_some()
-            && record
-                .takeovers
-                .iter()
-                .any(|known| known.stamp.epoch == copy.epoch);
+        // A backup can have changes to a protected key that were acknowledged while its partner was down. The
+        // takeover is from an earlier epoch if the partner had not learned that this copy had the role.
+        let has_missed_role = |known: &Takeover| {
+            state.has_level(CANCELLATIONS_LEVEL)
+                && known.stamp < copy.stamp()
+                && !copy.takeovers.contains(known)
+        };
+        let may_lack_changes = |known: &Takeover| known.stamp.epoch == copy.epoch || has_missed_role(known);
+        let may_be_ahead = held.owner().is_some() && record.takeovers.iter().any(may_lack_changes);
         copy.role == Role::Primary
             && (!copy.unconfirmed || may_be_ahead)
             && state.ended_by(&copy.epoch).is_some()

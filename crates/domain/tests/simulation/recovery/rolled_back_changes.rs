@@ -7,6 +7,7 @@ use super::protected_keys::{fail_back, protected, restore, states};
 use super::restored_together::delete;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
+use crate::simulation::multi_region::handovers::begin_move;
 use kms_domain::model::command::{EnableKeyRotation, RotateKey, SettleAside};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::recovery::{RolledBackChanges, RotationSetting};
@@ -137,6 +138,30 @@ fn backup_that_is_older_than_a_failback_has_nothing_to_roll_back() {
     restore(&mut world, SUCCESSOR, &backup);
     world.recover_and_converge(&[SUCCESSOR]);
     assert_eq!(world.regions[SUCCESSOR].state.rolled_back_changes().next(), None);
+}
+
+/// The successor never learns that the owner has accepted the key, so its takeover names an earlier epoch.
+#[test]
+fn backup_from_after_an_unconfirmed_failback_has_rolled_back_changes() {
+    let (mut world, key, _) = protected();
+    fail_over(&mut world);
+    world.regions[LOST].cut_off = false;
+    world.converge();
+    begin_move(&mut world, &key, SUCCESSOR, LOST);
+    world.drive_all(SUCCESSOR, LOST);
+    world.deliver();
+    world.commit_next(LOST, false);
+
+    rotate_every(&mut world, LOST, key, 200);
+    let backup = world.regions[LOST].state.clone();
+    fail_over(&mut world);
+    restore(&mut world, LOST, &backup);
+    world.recover_and_converge(&[LOST]);
+
+    let periods = rolled_back(&world)
+        .into_iter()
+        .map(|saved| saved.rotation.map(|setting| setting.period_days));
+    assert_eq!(Vec::from_iter(periods), [Some(200)]);
 }
 
 fn world_with_a_key() -> (World, KeyName) {
