@@ -133,14 +133,9 @@ pub(crate) fn save_rolled_back_changes(
 ) {
     let copy = held.multi_region.as_deref();
     let was_lost = |copy: &&MultiRegion| {
-        // A backup can have changes to a protected key that were acknowledged while its partner was down. The
-        // takeover is from an earlier epoch if the partner had not learned that this copy had the role.
-        let has_missed_role = |known: &Takeover| {
-            state.has_level(CANCELLATIONS_LEVEL)
-                && known.stamp < copy.stamp()
-                && !copy.takeovers.contains(known)
-        };
-        let may_lack_changes = |known: &Takeover| known.stamp.epoch == copy.epoch || has_missed_role(known);
+        // A backup can have changes to a protected key that were acknowledged while its partner was down.
+        let may_lack_changes =
+            |known: &Takeover| known.stamp.epoch == copy.epoch || has_missed_role(state, known, copy);
         let may_be_ahead = held.owner().is_some() && record.takeovers.iter().any(may_lack_changes);
         copy.role == Role::Primary
             && (!copy.unconfirmed || may_be_ahead)
@@ -163,7 +158,7 @@ pub(crate) fn save_rolled_back_changes(
 
     let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
-    if !is_outdated && known.is_none_or(|known| known.stamp < last) {
+    if !is_outdated && known.is_none_or(|known| !has_all_changes(state, known, copy)) {
         add_shared_changes(state, &mut rolled_back, held, record, known);
     }
 
@@ -180,6 +175,21 @@ pub(crate) fn save_rolled_back_changes(
     if !rolled_back.is_empty() {
         changes.put(Row::Aside(Arc::new(rolled_back)));
     }
+}
+
+/// Whether a region took over without having learned that `copy` had the primary role. Only the counters show that,
+/// because the epochs of a key that was converted again after a restore differ by a random incarnation.
+fn has_missed_role(state: &State, known: &Takeover, copy: &MultiRegion) -> bool {
+    state.has_level(CANCELLATIONS_LEVEL)
+        && known.stamp.epoch.counter < copy.epoch.counter
+        && !copy.takeovers.contains(known)
+}
+
+/// Whether the region that took over had every change of `copy`. Accepting the role raises the revision by one,
+/// and changes no setting.
+fn has_all_changes(state: &State, known: &Takeover, copy: &MultiRegion) -> bool {
+    let has_only_accepted = known.stamp.shared_revision.saturating_add(1) == copy.shared_revision;
+    known.stamp >= copy.stamp() || (has_only_accepted && has_missed_role(state, known, copy))
 }
 
 /// Lists an EnableKey or a deletion that a copy has lost by following `record`. `key` is the copy afterwards. The
@@ -277,7 +287,11 @@ fn has_uncancelled_deletion(state: &State, name: &KeyName, record: &SharedRecord
 fn has_reached_primary(state: &State, held: &Key, record: &SharedRecord, linked: &Linked) -> bool {
     let id = deletion_id(state, held);
     let was_passed_on = held.multi_region.as_deref().is_some_and(|copy| {
-        !copy.decides_shared_state() || record.takeovers.iter().any(|known| known.stamp >= copy.stamp())
+        !copy.decides_shared_state()
+            || record
+                .takeovers
+                .iter()
+                .any(|known| has_all_changes(state, known, copy))
     });
     id.is_empty() || (was_passed_on && covers(&linked.disables, id))
 }

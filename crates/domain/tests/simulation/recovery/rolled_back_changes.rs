@@ -3,7 +3,7 @@
 //! successor has overwritten them since.
 
 use super::failover::{promote, rotate};
-use super::protected_keys::{fail_back, protected, restore, states};
+use super::protected_keys::{fail_back, installation, protected, restore, states};
 use super::restored_together::delete;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -140,17 +140,30 @@ fn backup_that_is_older_than_a_failback_has_nothing_to_roll_back() {
     assert_eq!(world.regions[SUCCESSOR].state.rolled_back_changes().next(), None);
 }
 
-/// The successor never learns that the owner has accepted the key, so its takeover names an earlier epoch.
+/// Each restore converts the key again, in an epoch that differs only by the site's random incarnation.
+#[test]
+fn backup_that_is_older_than_the_protection_has_nothing_to_roll_back() {
+    for seed in 0..8 {
+        let mut world = installation(seed, 3, Some(2));
+        let key = world.create_ordinary_key(LOST).unwrap();
+        rotate_every(&mut world, LOST, key, 200);
+        let backup = world.regions[LOST].state.clone();
+        restore(&mut world, LOST, &backup);
+        world.recover_and_converge(&[LOST]);
+
+        let backup = world.regions[LOST].state.clone();
+        rotate_every(&mut world, LOST, key, 300);
+        world.protect(LOST, true).unwrap();
+        fail_over_and_restore(&mut world, &backup);
+        assert_eq!(rolled_back(&world), [], "seed {seed}");
+    }
+}
+
 #[test]
 fn backup_from_after_an_unconfirmed_failback_has_rolled_back_changes() {
     let (mut world, key, _) = protected();
     fail_over(&mut world);
-    world.regions[LOST].cut_off = false;
-    world.converge();
-    begin_move(&mut world, &key, SUCCESSOR, LOST);
-    world.drive_all(SUCCESSOR, LOST);
-    world.deliver();
-    world.commit_next(LOST, false);
+    fail_back_unconfirmed(&mut world, &key);
 
     rotate_every(&mut world, LOST, key, 200);
     let backup = world.regions[LOST].state.clone();
@@ -162,6 +175,30 @@ fn backup_from_after_an_unconfirmed_failback_has_rolled_back_changes() {
         .into_iter()
         .map(|saved| saved.rotation.map(|setting| setting.period_days));
     assert_eq!(Vec::from_iter(periods), [Some(200)]);
+}
+
+#[test]
+fn deletion_that_was_cancelled_after_an_unconfirmed_failback_is_not_rolled_back() {
+    for is_restored in [false, true] {
+        let (mut world, key, _) = protected();
+        fail_over(&mut world);
+        delete(&mut world, SUCCESSOR, &key);
+        fail_back_unconfirmed(&mut world, &key);
+
+        let backup = world.regions[LOST].state.clone();
+        fail_over(&mut world);
+        world
+            .propose_now(SUCCESSOR, Command::CancelKeyDeletion(key))
+            .unwrap();
+        if is_restored {
+            restore(&mut world, LOST, &backup);
+            world.recover_and_converge(&[LOST]);
+        } else {
+            reconnect_lost_region(&mut world);
+        }
+        assert_eq!(rolled_back(&world), [], "restored: {is_restored}");
+        assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
+    }
 }
 
 fn world_with_a_key() -> (World, KeyName) {
@@ -198,6 +235,16 @@ fn fail_over(world: &mut World) {
     for _ in 0..8 {
         world.round();
     }
+}
+
+/// The successor never learns that the owner has accepted the key, so its next takeover names an earlier epoch.
+fn fail_back_unconfirmed(world: &mut World, key: &KeyName) {
+    world.regions[LOST].cut_off = false;
+    world.converge();
+    begin_move(world, key, SUCCESSOR, LOST);
+    world.drive_all(SUCCESSOR, LOST);
+    world.deliver();
+    world.commit_next(LOST, false);
 }
 
 /// Replicates every change, loses the region, and restores it after the failover.
