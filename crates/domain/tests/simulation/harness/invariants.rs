@@ -23,10 +23,10 @@ mod stamps_never_go_back;
 use super::region::SimRegion;
 use ciphertexts_decrypt::CiphertextsDecrypt;
 use kms_domain::model::key::{Key, KeyName};
-use kms_domain::model::multi_region::MultiRegion;
+use kms_domain::model::multi_region::{MultiRegion, SharedRecord, ShipmentBody};
 use kms_domain::model::rows::{Row, RowChange};
 use kms_domain::vocabulary::{Incarnation, MaterialId, RegionName};
-use kms_domain::{Applied, Proposal};
+use kms_domain::{Applied, Command, Proposal};
 use std::sync::Arc;
 
 /// An applied log entry, as passed to each invariant.
@@ -38,6 +38,19 @@ pub(crate) struct AppliedEntry<'a> {
     pub(crate) proposal: &'a Proposal,
     pub(crate) is_accepted: bool,
     pub(crate) changes: &'a [RowChange],
+}
+
+impl AppliedEntry<'_> {
+    /// The record that the entry has delivered from another region, if any.
+    fn shipped_record(&self) -> Option<&SharedRecord> {
+        let Command::AcceptShipment(shipment) = &self.proposal.command else {
+            return None;
+        };
+        match &shipment.body {
+            ShipmentBody::Record { record, .. } => Some(record),
+            _ => None,
+        }
+    }
 }
 
 /// A safety property. An error describes the violation.

@@ -381,6 +381,22 @@ fn released_site_does_not_yield_a_role_that_it_has_taken() {
     .assert_history(0x40c1_d2d6_69f5_660e);
 }
 
+/// A primary completes a rotation without a lost region, and hands over to one that has seen that region return.
+#[test]
+fn rotation_is_not_checked_again_at_the_target_of_a_handover() {
+    let mut workload = |world: &mut World| {
+        run_randomly(world);
+        delete_and_recover(world);
+    };
+    run_seed(
+        Levels::fixed(PARCELS_LEVEL),
+        8_129,
+        &mut workload,
+        &mut Coverage::default(),
+    )
+    .assert_history(0xab1f_6ae6_91c5_f8ad);
+}
+
 pub(super) fn run_seeds(mut workload: impl FnMut(&mut World)) {
     let mut coverage = Coverage::default();
     for seed in seeds() {

@@ -2,6 +2,7 @@
 //! taken from a random run.
 
 use super::failover::{promote, rotate};
+use super::protected_keys;
 use super::reformed_council::reform_council;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
@@ -112,15 +113,7 @@ fn replica_restored_last_contributes_its_unique_material() {
 fn later_primary_is_kept_although_no_founder_knows_it() {
     for seed in SEEDS {
         let mut world = world(seed, 3);
-        let Command::CreateKey(create) = world.create_key(0) else {
-            unreachable!("create_key returns CreateKey");
-        };
-        let key = create.name;
-        world.propose_now(0, Command::CreateKey(create)).unwrap();
-        let before = backups(&world);
-        let replicate = world.replicate_key(key, world.regions[2].name.clone());
-        world.propose_now(0, replicate).unwrap();
-        world.converge();
+        let (key, before) = key_replicated_after_backups(&mut world);
         begin_move(&mut world, &key, 0, 2);
         world.converge();
         let material = world.material(2);
@@ -144,16 +137,7 @@ fn later_primary_is_kept_although_no_founder_knows_it() {
 #[test]
 fn successor_that_no_founder_knows_contributes_its_material() {
     let mut world = world(1, 3);
-    let Command::CreateKey(create) = world.create_key(0) else {
-        unreachable!("create_key returns CreateKey");
-    };
-    let key = create.name;
-    world.propose_now(0, Command::CreateKey(create)).unwrap();
-    let before = backups(&world);
-
-    let replicate = world.replicate_key(key, world.regions[2].name.clone());
-    world.propose_now(0, replicate).unwrap();
-    world.converge();
+    let (key, before) = key_replicated_after_backups(&mut world);
     promote(&mut world, 0, [2, 1]);
     let material = rotate(&mut world, 2, key);
     let after = backups(&world);
@@ -184,7 +168,7 @@ fn deleted_replica_of_a_former_successor_does_not_return() {
     begin_move(&mut world, &key, 1, 0);
     world.converge();
 
-    super::protected_keys::restore(&mut world, 2, &backup);
+    protected_keys::restore(&mut world, 2, &backup);
     world.recover_and_converge(&[2]);
     assert_eq!(role(&world, 2, &key), None);
 }
@@ -368,6 +352,21 @@ pub(crate) fn world(seed: u64, regions: usize) -> World {
     let mut world = World::new(seed, regions, NetworkQuality::RELIABLE);
     world.form_council();
     world
+}
+
+/// Creates a key in region 0 and replicates it to region 2. Returns it with the backups from between these steps.
+fn key_replicated_after_backups(world: &mut World) -> (KeyName, Vec<State>) {
+    let Command::CreateKey(create) = world.create_key(0) else {
+        unreachable!("create_key returns CreateKey");
+    };
+    let key = create.name;
+    world.propose_now(0, Command::CreateKey(create)).unwrap();
+    let before = backups(world);
+
+    let replicate = world.replicate_key(key, world.regions[2].name.clone());
+    world.propose_now(0, replicate).unwrap();
+    world.converge();
+    (key, before)
 }
 
 fn backups(world: &World) -> Vec<State> {

@@ -109,10 +109,7 @@ fn waits_as_successor(before: &Key, after: &Key) -> bool {
 }
 
 fn awaits_merged_destroy(entry: &AppliedEntry<'_>, before: &Key, after: &Key) -> bool {
-    let Command::AcceptShipment(shipment) = &entry.proposal.command else {
-        return false;
-    };
-    let ShipmentBody::Record { record, .. } = &shipment.body else {
+    let Some(record) = entry.shipped_record() else {
         return false;
     };
 

@@ -3,9 +3,8 @@
 //! least one other region must hold the material.
 
 use super::{AppliedEntry, Invariant, copy_in, has_split_brain, is_deleted, key_changes};
-use kms_domain::Command;
-use kms_domain::model::multi_region::{Role, ShipmentBody};
-use kms_domain::vocabulary::{MaterialId, RegionName};
+use kms_domain::model::multi_region::Role;
+use kms_domain::vocabulary::RegionName;
 
 #[derive(Clone)]
 pub(crate) struct RotatedMaterialIsHeld;
@@ -36,7 +35,8 @@ impl Invariant for RotatedMaterialIsHeld {
 
             // The previous primary has completed this rotation, and did not wait for the regions that it knew as
             // lost. The target of its handover may have seen them return.
-            if before.is_some_and(|held| held.is_replica()) && shipped_material(entry) == Some(current) {
+            let shipped = entry.shipped_record().and_then(|record| record.current_material);
+            if before.is_some_and(|held| held.is_replica()) && shipped == Some(current) {
                 continue;
             }
 
@@ -85,16 +85,5 @@ impl Invariant for RotatedMaterialIsHeld {
             }
         }
         Ok(())
-    }
-}
-
-/// The current material in the record that the entry has delivered, if any.
-fn shipped_material(entry: &AppliedEntry<'_>) -> Option<MaterialId> {
-    let Command::AcceptShipment(shipment) = &entry.proposal.command else {
-        return None;
-    };
-    match &shipment.body {
-        ShipmentBody::Record { record, .. } => record.current_material,
-        _ => None,
     }
 }
