@@ -223,8 +223,9 @@ impl ClaimCase<'_> {
                 return self.classify_returned();
             }
 
-            // A restored primary that has taken the role again may not know its own successor. The stamps do
-            // not tell that copy from a deleted replica, so it is discarded, but its materials are kept.
+            // A restored primary that has taken the role again may not know its own successor. That copy has
+            // the same stamps as a deleted replica, so it is discarded too. It sends its materials first,
+            // because no other region may have them.
             return if has_materials && self.claimant_proves_copy() && state.has_level(CANCELLATIONS_LEVEL) {
                 ClaimRule::RestoredHasMaterials
             } else {
