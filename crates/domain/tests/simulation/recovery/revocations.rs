@@ -14,6 +14,7 @@ use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
+use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::model::command::SettleDisputes;
 use kms_domain::{Command, State};
 use permissions::{Fixture, PERMISSIONS, Permission};
@@ -29,6 +30,14 @@ fn revocations_survive_failovers_and_restores() {
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
     assert!(checked > 0);
+}
+
+/// The manual lists this limit: a lost site is restored from between a DisableKey and an EnableKey that no other site saw.
+#[test]
+fn backup_may_bring_back_a_disable_that_no_other_site_saw() {
+    let mut run = Run::new(5_644, Levels::fixed(PARCELS_LEVEL));
+    run.finish().unwrap();
+    run.world.assert_history(0xdbd5_0369_12fd_e39c);
 }
 
 /// The old rules keep no histories. Their violations also show that the check can fail.
@@ -52,6 +61,8 @@ struct Run {
     removals: Vec<Permission>,
     /// The removals that a later grant or an operator may have undone.
     overridden: BTreeSet<usize>,
+    /// The disables of a key that only a lost site may have seen.
+    unseen_disables: BTreeSet<usize>,
     /// The permissions that all regions gave when they last converged, and that none has removed since.
     untouched: BTreeSet<Permission>,
     knowledge: Vec<Knowledge>,
@@ -85,6 +96,7 @@ impl Run {
             fixture,
             removals: Vec::new(),
             overridden: BTreeSet::new(),
+            unseen_disables: BTreeSet::new(),
             untouched: PERMISSIONS.into(),
             knowledge: vec![Knowledge::default(); 3],
             backups: Vec::new(),
@@ -122,13 +134,23 @@ impl Run {
         self.world.regions[lost].cut_off = true;
         self.world.trace_step(|| format!("region {lost} is cut off"));
         self.change_access();
-        if self.world.prng.chance(80) {
+        let is_declared = self.world.prng.chance(80);
+        if is_declared {
             self.world.lose_regions();
         }
 
         for _ in 0..2 {
             self.exchange(7);
             self.change_access();
+        }
+
+        if is_declared {
+            let other = usize::from(lost == 0);
+            let unseen = self.knowledge[lost]
+                .certain
+                .difference(&self.knowledge[other].certain);
+            self.unseen_disables
+                .extend(unseen.filter(|removal| self.removals[**removal] == Permission::KeyEnabled));
         }
     }
 
@@ -149,6 +171,12 @@ impl Run {
         };
         for removal in knowledge.possible.iter().filter(is_forgotten) {
             self.untouched.remove(&self.removals[*removal]);
+        }
+
+        // So can one from before a lost site's EnableKey, because that site has passed on neither call.
+        let is_disabled = !self.fixture.is_given(&backup, Permission::KeyEnabled);
+        if is_disabled && !knowledge.certain.is_disjoint(&self.unseen_disables) {
+            self.untouched.remove(&Permission::KeyEnabled);
         }
 
         self.world
