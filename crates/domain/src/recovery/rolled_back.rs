@@ -133,9 +133,16 @@ pub(crate) fn save_rolled_back_changes(
 ) {
     let copy = held.multi_region.as_deref();
     let was_lost = |copy: &&MultiRegion| {
-        // A backup can have changes to a protected key that were acknowledged while its partner was down.
-        let may_lack_changes =
-            |known: &Takeover| known.stamp.epoch == copy.epoch || has_missed_role(state, known, copy);
+        // A backup can have changes to a protected key that were acknowledged while its partner was down. The
+        // takeover is from an earlier epoch if the partner had not learned that this copy had the role.
+        // Only the counters show that. A key that is converted again after a restore gets another epoch with
+        // the same counter.
+        let has_missed_role = |known: &Takeover| {
+            state.has_level(CANCELLATIONS_LEVEL)
+                && known.stamp.epoch.counter < copy.epoch.counter
+                && !copy.takeovers.contains(known)
+        };
+        let may_lack_changes = |known: &Takeover| known.stamp.epoch == copy.epoch || has_missed_role(known);
         let may_be_ahead = held.owner().is_some() && record.takeovers.iter().any(may_lack_changes);
         copy.role == Role::Primary
             && (!copy.unconfirmed || may_be_ahead)
@@ -158,7 +165,7 @@ pub(crate) fn save_rolled_back_changes(
 
     let known = record.takeovers.iter().filter(|takeover| takeover.stamp <= last);
     let known = known.max_by(|one, other| one.stamp.cmp(&other.stamp));
-    if !is_outdated && known.is_none_or(|known| !has_all_changes(state, known, copy)) {
+    if !is_outdated && known.is_none_or(|known| known.stamp < last) {
         add_shared_changes(state, &mut rolled_back, held, record, known);
     }
 
@@ -175,21 +182,6 @@ pub(crate) fn save_rolled_back_changes(
     if !rolled_back.is_empty() {
         changes.put(Row::Aside(Arc::new(rolled_back)));
     }
-}
-
-/// Whether a region took over without having learned that `copy` had the primary role. Only the counters show that,
-/// because the epochs of a key that was converted again after a restore differ by a random incarnation.
-fn has_missed_role(state: &State, known: &Takeover, copy: &MultiRegion) -> bool {
-    state.has_level(CANCELLATIONS_LEVEL)
-        && known.stamp.epoch.counter < copy.epoch.counter
-        && !copy.takeovers.contains(known)
-}
-
-/// Whether the region that took over had every change of `copy`. Accepting the role raises the revision by one,
-/// and changes no setting.
-fn has_all_changes(state: &State, known: &Takeover, copy: &MultiRegion) -> bool {
-    let has_only_accepted = known.stamp.shared_revision.saturating_add(1) == copy.shared_revision;
-    known.stamp >= copy.stamp() || (has_only_accepted && has_missed_role(state, known, copy))
 }
 
 /// Lists an EnableKey or a deletion that a copy has lost by following `record`. `key` is the copy afterwards. The
@@ -287,13 +279,19 @@ fn has_uncancelled_deletion(state: &State, name: &KeyName, record: &SharedRecord
 fn has_reached_primary(state: &State, held: &Key, record: &SharedRecord, linked: &Linked) -> bool {
     let id = deletion_id(state, held);
     let was_passed_on = held.multi_region.as_deref().is_some_and(|copy| {
-        !copy.decides_shared_state()
-            || record
-                .takeovers
-                .iter()
-                .any(|known| has_all_changes(state, known, copy))
+        !copy.decides_shared_state() || record.takeovers.iter().any(|known| known.stamp >= copy.stamp())
     });
-    id.is_empty() || (was_passed_on && covers(&linked.disables, id))
+    id.is_empty() || (was_passed_on && covers(&linked.disables, id)) || is_scheduled_by_primary(id, record)
+}
+
+/// Whether the record's primary has itself scheduled the deletion with this id, and still has its disable.
+fn is_scheduled_by_primary(id: &[SharedDisable], record: &SharedRecord) -> bool {
+    let is_own = |disable: &SharedDisable| disable.region == record.stamp.epoch.region;
+    let is_known = record
+        .linked
+        .as_ref()
+        .is_some_and(|linked| covers(&linked.disables, id));
+    !id.is_empty() && id.iter().all(is_own) && is_known
 }
 
 fn saved_changes(state: &State, key: KeyName) -> RolledBackChanges {
@@ -324,7 +322,15 @@ fn add_shared_changes(
         }
         now => !state.differences(own, now).is_empty(),
     };
-    let settings = Linked::of(held).filter(|own| is_rolled_back(own));
+
+    // A deletion that came with a failback is not this site's change, and may have been cancelled since.
+    let mut settings = Linked::of(held);
+    if is_scheduled_by_primary(deletion_id(state, held), record)
+        && let Some(own) = settings.as_mut().and_then(|own| own.protected.as_mut())
+    {
+        own.deletion = None;
+    }
+    let settings = settings.filter(|own| is_rolled_back(own));
     if settings.is_some() {
         rolled_back.settings = settings;
     }
