@@ -381,7 +381,8 @@ fn released_site_does_not_yield_a_role_that_it_has_taken() {
     .assert_history(0x40c1_d2d6_69f5_660e);
 }
 
-/// A primary completes a rotation without a lost region, and hands over to one that has seen that region return.
+/// A primary completes a rotation without a lost region, and hands over to one that has seen that region
+/// return.
 #[test]
 fn rotation_is_not_checked_again_at_the_target_of_a_handover() {
     let mut workload = |world: &mut World| {

@@ -354,7 +354,7 @@ pub(crate) fn world(seed: u64, regions: usize) -> World {
     world
 }
 
-/// Creates a key in region 0 and replicates it to region 2. Returns it with the backups from between these steps.
+/// Creates a key in region 0 and replicates it to region 2. Also returns backups from between these steps.
 fn key_replicated_after_backups(world: &mut World) -> (KeyName, Vec<State>) {
     let Command::CreateKey(create) = world.create_key(0) else {
         unreachable!("create_key returns CreateKey");

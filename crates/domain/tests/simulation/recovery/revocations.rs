@@ -32,7 +32,8 @@ fn revocations_survive_failovers_and_restores() {
     assert!(checked > 0);
 }
 
-/// The manual lists this limit: a lost site is restored from between a DisableKey and an EnableKey that no other site saw.
+/// The manual lists this limit: a lost site is restored from between a DisableKey and an EnableKey that no
+/// other site saw.
 #[test]
 fn backup_may_bring_back_a_disable_that_no_other_site_saw() {
     let mut run = Run::new(5_644, Levels::fixed(PARCELS_LEVEL));
@@ -61,12 +62,12 @@ struct Run {
     removals: Vec<Permission>,
     /// The removals that a later grant or an operator may have undone.
     overridden: BTreeSet<usize>,
-    /// The disables of a key that only a lost site may have seen.
-    unseen_disables: BTreeSet<usize>,
     /// The permissions that all regions gave when they last converged, and that none has removed since.
     untouched: BTreeSet<Permission>,
     knowledge: Vec<Knowledge>,
     backups: Vec<(usize, State, Knowledge)>,
+    /// The positions of the backups in which a lost site alone had disabled the key.
+    backups_with_unseen_disable: BTreeSet<usize>,
 }
 
 /// Heals the network, and runs until no region is fenced and all have converged.
@@ -96,10 +97,10 @@ impl Run {
             fixture,
             removals: Vec::new(),
             overridden: BTreeSet::new(),
-            unseen_disables: BTreeSet::new(),
             untouched: PERMISSIONS.into(),
             knowledge: vec![Knowledge::default(); 3],
             backups: Vec::new(),
+            backups_with_unseen_disable: BTreeSet::new(),
         }
     }
 
@@ -134,23 +135,13 @@ impl Run {
         self.world.regions[lost].cut_off = true;
         self.world.trace_step(|| format!("region {lost} is cut off"));
         self.change_access();
-        let is_declared = self.world.prng.chance(80);
-        if is_declared {
+        if self.world.prng.chance(80) {
             self.world.lose_regions();
         }
 
         for _ in 0..2 {
             self.exchange(7);
             self.change_access();
-        }
-
-        if is_declared {
-            let other = usize::from(lost == 0);
-            let unseen = self.knowledge[lost]
-                .certain
-                .difference(&self.knowledge[other].certain);
-            self.unseen_disables
-                .extend(unseen.filter(|removal| self.removals[**removal] == Permission::KeyEnabled));
         }
     }
 
@@ -173,9 +164,8 @@ impl Run {
             self.untouched.remove(&self.removals[*removal]);
         }
 
-        // So can one from before a lost site's EnableKey, because that site has passed on neither call.
-        let is_disabled = !self.fixture.is_given(&backup, Permission::KeyEnabled);
-        if is_disabled && !knowledge.certain.is_disjoint(&self.unseen_disables) {
+        // A lost site that disables a key and enables it again passes on neither call.
+        if self.backups_with_unseen_disable.contains(&position) {
             self.untouched.remove(&Permission::KeyEnabled);
         }
 
@@ -220,10 +210,24 @@ impl Run {
 
             let region = &self.world.regions[here];
             if !region.region().fenced {
+                if self.has_unseen_disable(here) {
+                    self.backups_with_unseen_disable.insert(self.backups.len());
+                }
                 self.backups
                     .push((here, region.state.clone(), self.knowledge[here].clone()));
             }
         }
+    }
+
+    fn has_unseen_disable(&self, here: usize) -> bool {
+        let regions = &self.world.regions;
+        let is_enabled = |site: usize| {
+            self.fixture
+                .is_given(&regions[site].state, Permission::KeyEnabled)
+        };
+        let mut others = self.world.sites().into_iter().filter(|site| *site != here);
+        !is_enabled(here)
+            && others.all(|site| is_enabled(site) && regions[site].state.is_lost(&regions[here].name))
     }
 
     fn toggle(&mut self, here: usize, permission: Permission) {

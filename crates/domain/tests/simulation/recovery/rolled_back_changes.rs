@@ -237,7 +237,7 @@ fn fail_over(world: &mut World) {
     }
 }
 
-/// The successor never learns that the owner has accepted the key, so its next takeover names an earlier epoch.
+/// The successor never learns that the owner has accepted the key, so it next takes over an earlier epoch.
 fn fail_back_unconfirmed(world: &mut World, key: &KeyName) {
     world.regions[LOST].cut_off = false;
     world.converge();
