@@ -112,7 +112,7 @@ impl Invariants {
                 Box::new(kmip_objects_are_safe::KmipObjectsAreSafe),
                 Box::new(protected_keys_are_safe::ProtectedKeysAreSafe::default()),
                 Box::new(ended_imports_stay_ended::EndedImportsStayEnded::default()),
-                Box::new(indexes_match_rows::IndexesMatchRows),
+                Box::new(indexes_match_rows::IndexesMatchRows::default()),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }
@@ -128,7 +128,7 @@ impl Invariants {
                 Box::new(materials_only_grow::MaterialsOnlyGrow::default()),
                 Box::new(deleted_stays_deleted::DeletedStaysDeleted::default()),
                 Box::new(regional_state_is_regional::RegionalStateIsRegional),
-                Box::new(indexes_match_rows::IndexesMatchRows),
+                Box::new(indexes_match_rows::IndexesMatchRows::default()),
             ],
             ciphertexts: CiphertextsDecrypt::default(),
         }

@@ -3,12 +3,24 @@
 use super::{AppliedEntry, Invariant};
 use kms_domain::state::Backlog;
 
-#[derive(Clone)]
-pub(crate) struct IndexesMatchRows;
+/// A region with at most this many keys is scanned after every entry. A larger one is scanned less often,
+/// because the scans would otherwise take most of a large run's time.
+const KEYS_PER_ENTRY: usize = 64;
+
+#[derive(Clone, Default)]
+pub(crate) struct IndexesMatchRows {
+    entries_since_scan: usize,
+}
 
 impl Invariant for IndexesMatchRows {
     fn observe(&mut self, entry: &AppliedEntry<'_>) -> Result<(), String> {
         let state = &entry.here.state;
+        self.entries_since_scan += 1;
+        if self.entries_since_scan * KEYS_PER_ENTRY < state.key_count() {
+            return Ok(());
+        }
+        self.entries_since_scan = 0;
+
         let orphans = || {
             state
                 .keys()
