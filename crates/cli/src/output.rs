@@ -64,7 +64,7 @@ pub(crate) fn print(format: Format, value: &Value, table: impl FnOnce() -> Strin
     }
 }
 
-/// Like [`print`], for a response whose member `Gaps` says what it may lack. A table is followed by those sentences.
+/// Like [`print()`], for a response whose member `Gaps` says what it may lack. A table is followed by those sentences.
 pub(crate) fn print_with_gaps(
     format: Format,
     value: &Value,
