@@ -90,8 +90,9 @@ pub struct Receiver {
     frequent_permits: Semaphore,
 }
 
-/// Creates the service for the replication listener. The server's TLS layer must add a [`CallingRegion`] to
-/// every request. A request that declares more than [`REQUEST_BYTES_MAX`] is rejected before it is read.
+/// Creates the service for the replication listener. The server's TLS layer must add a
+/// [`crate::CallingRegion`] to every request. A request that declares more than [`REQUEST_BYTES_MAX`] is
+/// rejected before it is read.
 pub fn receiver(options: ReceiverOptions) -> ReplicationInternalServer<Receiver> {
     ReplicationInternalServer::new(Receiver::new(options))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
