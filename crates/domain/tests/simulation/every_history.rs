@@ -9,10 +9,15 @@ mod known_faults;
 mod subject;
 
 use crate::settings::{history_events_max, is_long, newest_level};
+use crate::simulation::harness::parallel::run_in_parallel;
 use history::{Event, History, Layout};
 use kms_oracle::Violation;
 use std::cmp::Ordering;
+use std::sync::Mutex;
 use subject::Kind;
+
+/// The length of the histories at which a search branches out over all processors. There are some hundreds of them.
+const BRANCH_EVENTS: usize = 2;
 
 /// The histories that one search visits.
 #[derive(Debug, Clone, Copy)]
@@ -33,15 +38,51 @@ struct Findings {
     excused: usize,
 }
 
+impl Findings {
+    fn add(&mut self, other: Self) {
+        self.histories += other.histories;
+        self.broken.extend(other.broken);
+        self.excused += other.excused;
+    }
+}
+
 impl Search {
     fn run(self) -> Findings {
         let mut findings = Findings::default();
-        self.visit(History::first(self.layout, self.kind, self.level), &mut findings);
+        let mut branches = vec![self.play(&[])];
+        for _ in 0..BRANCH_EVENTS {
+            let longer = branches
+                .into_iter()
+                .flat_map(|history| self.extend(history, &mut findings));
+            branches = longer.collect();
+        }
+
+        // A history cannot move to another thread, so each thread plays the events of its branch again.
+        let branches = Vec::from_iter(branches.iter().map(|history| history.events.as_slice()));
+        let findings = Mutex::new(findings);
+        run_in_parallel(branches, |events| {
+            let mut found = Findings::default();
+            self.visit(self.play(events), &mut found);
+            findings.lock().unwrap().add(found);
+        });
+
+        let mut findings = findings.into_inner().unwrap();
         findings.broken.sort_by_key(|(events, _)| events.len());
         findings
     }
 
-    fn visit(&self, mut history: History, findings: &mut Findings) {
+    fn play(self, events: &[Event]) -> History {
+        History::play(self.layout, self.kind, self.level, events)
+    }
+
+    fn visit(self, history: History, findings: &mut Findings) {
+        for longer in self.extend(history, findings) {
+            self.visit(longer, findings);
+        }
+    }
+
+    /// Judges a history. If it keeps the promises, returns the histories that are one event longer.
+    fn extend(self, mut history: History, findings: &mut Findings) -> Vec<History> {
         findings.histories += 1;
         if let Err(violation) = history.judge() {
             if history.is_excused() {
@@ -49,7 +90,7 @@ impl Search {
             } else {
                 findings.broken.push((history.events.clone(), violation));
             }
-            return;
+            return Vec::new();
         }
 
         // Only a waiting period shows what a site does before the faults end, so a full history may end with one more.
@@ -59,11 +100,10 @@ impl Search {
             Ordering::Equal => vec![Event::Wait],
             Ordering::Greater => Vec::new(),
         };
-        for event in events {
-            if let Some(next) = history.then(event) {
-                self.visit(next, findings);
-            }
-        }
+        events
+            .into_iter()
+            .filter_map(|event| history.then(event))
+            .collect()
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod levels;
 pub(crate) mod losses;
 pub(crate) mod model_crypto;
 pub(crate) mod network;
+pub(crate) mod parallel;
 mod parcels;
 pub(crate) mod prng;
 pub(crate) mod protection;

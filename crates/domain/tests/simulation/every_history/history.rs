@@ -76,7 +76,7 @@ pub(super) struct History {
 
 impl History {
     /// Site 0 has created the subject, and has then protected its account.
-    pub(super) fn first(layout: Layout, kind: Kind, level: u32) -> Self {
+    fn first(layout: Layout, kind: Kind, level: u32) -> Self {
         let witness = (layout != Layout::ThreeSites).then_some(2);
         let mut world = World::with_witness(1, 3, NetworkQuality::RELIABLE, Levels::fixed(level), witness);
         world.invariants = Invariants::none();
@@ -110,6 +110,21 @@ impl History {
             history.world.protect(0, true).unwrap();
             history.settle();
             history.take_backups();
+        }
+        history
+    }
+
+    /// The history that follows [`Self::first`] with these events. Panics if one of them cannot take place.
+    pub(super) fn play<'a>(
+        layout: Layout,
+        kind: Kind,
+        level: u32,
+        events: impl IntoIterator<Item = &'a Event>,
+    ) -> Self {
+        let mut history = Self::first(layout, kind, level);
+        for event in events {
+            history.take_backups();
+            history = history.then(*event).unwrap();
         }
         history
     }

@@ -71,21 +71,7 @@ const FAULTS: [(Kind, &[Event], Violation); 5] = [
 ];
 
 fn play<'a>(kind: Kind, level: u32, events: impl IntoIterator<Item = &'a Event>) -> History {
-    play_in(Layout::TwoSitesAndWitness, kind, level, events)
-}
-
-fn play_in<'a>(
-    layout: Layout,
-    kind: Kind,
-    level: u32,
-    events: impl IntoIterator<Item = &'a Event>,
-) -> History {
-    let mut history = History::first(layout, kind, level);
-    for event in events {
-        history.take_backups();
-        history = history.then(*event).unwrap();
-    }
-    history
+    History::play(Layout::TwoSitesAndWitness, kind, level, events)
 }
 
 /// The search stops at the first event after which a promise is broken, so it finds the beginning of each history.
@@ -213,7 +199,7 @@ fn promises_hold_in_longer_histories() {
         ),
     ];
     for (kind, events) in three_sites {
-        let history = play_in(Layout::ThreeSites, kind, newest_level(), events);
+        let history = History::play(Layout::ThreeSites, kind, newest_level(), events);
         assert_eq!(history.judge(), Ok(()), "{events:?}");
     }
 }
@@ -252,7 +238,7 @@ fn promises_hold_when_both_partners_have_changed_a_deletion() {
 
     for (kind, events) in histories {
         let events = [FailOver(A, B)].iter().chain(events);
-        let history = play_in(Layout::PartnersAndWitness, kind, newest_level(), events);
+        let history = History::play(Layout::PartnersAndWitness, kind, newest_level(), events);
         assert_eq!(history.judge(), Ok(()), "{:?}", history.events);
     }
 }
@@ -267,7 +253,7 @@ fn successor_erases_the_material_that_a_returning_partner_has_deleted() {
         Call(Revoke, A),
         Isolate(A),
     ];
-    let history = play_in(
+    let history = History::play(
         Layout::PartnersAndWitness,
         Kind::ImportedMaterial,
         newest_level(),
@@ -288,7 +274,7 @@ fn recovery_from_a_parcel_opens_a_dispute_whose_adoption_keeps_a_later_compromis
     let collected = [destroy(B), Isolate(B), Isolate(A), recover(B), Isolate(B)];
     let compromised = [Isolate(A), Call(Revoke, B), Reconnect];
     let play = |events: &[&[Event]]| {
-        play_in(
+        History::play(
             Layout::PartnersAndWitness,
             Kind::KmipObject,
             newest_level(),

@@ -4,6 +4,7 @@
 use crate::settings::is_long;
 use crate::simulation::harness::convergence::comparable;
 use crate::simulation::harness::network::NetworkQuality;
+use crate::simulation::harness::parallel::run_in_parallel;
 use crate::simulation::harness::region::SimRegion;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
@@ -12,9 +13,7 @@ use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::SharedRecord;
 use kms_domain::{Command, Reply};
 use std::collections::BTreeMap;
-use std::num::NonZero;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The region that is cut off.
 const CUT_OFF: usize = 2;
@@ -36,19 +35,7 @@ fn keys(seed: u64) -> usize {
 
 #[test]
 fn region_converges_after_a_long_outage_with_many_changes() {
-    let seeds = seeds();
-    let next = AtomicUsize::new(0);
-    let work = || {
-        while let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
-            run(*seed, keys(*seed));
-        }
-    };
-    // A failing seed reports itself in its thread, and the scope propagates the panic.
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().map_or(1, NonZero::get) {
-            scope.spawn(work);
-        }
-    });
+    run_in_parallel(seeds(), |seed| run(seed, keys(seed)));
 }
 
 fn run(seed: u64, keys: usize) {
