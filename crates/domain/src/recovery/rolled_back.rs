@@ -223,7 +223,14 @@ pub(super) fn save_dropped(
         Some(Some(Row::Aside(saved))) => RolledBackChanges::clone(saved),
         _ => saved_changes(state, key.name),
     };
-    rolled_back.settings = rolled_back.settings.or_else(|| Linked::of(key));
+
+    // The shared settings stay enabled while a disable is pending. That must not look like a dropped EnableKey
+    // once the primary has the disable.
+    let present = Linked::of(key).map(|mut present| {
+        present.enabled = key.enabled;
+        present
+    });
+    rolled_back.settings = rolled_back.settings.or(present);
     let Some(own) = &mut rolled_back.settings else {
         return;
     };
@@ -274,24 +281,41 @@ fn has_uncancelled_deletion(state: &State, name: &KeyName, record: &SharedRecord
     has_own || !(id.is_empty() || is_cancelled)
 }
 
-/// Whether the record's primary has had the deletion of `held`, if there is one. Its disable does not show that for a
-/// lost primary, because a pending disable travels without its deletion.
+/// Whether the record's primary has had the deletion of `held`, if there is one. Its disable alone does not
+/// show that. A pending disable travels without its deletion, and a restored site's later disable covers one
+/// that it has forgotten.
 fn has_reached_primary(state: &State, held: &Key, record: &SharedRecord, linked: &Linked) -> bool {
     let id = deletion_id(state, held);
     let was_passed_on = held.multi_region.as_deref().is_some_and(|copy| {
-        !copy.decides_shared_state() || record.takeovers.iter().any(|known| known.stamp >= copy.stamp())
+        let takeover = missed_takeover(copy, record);
+        takeover.map_or(!copy.decides_shared_state(), |known| known.stamp >= copy.stamp())
     });
-    id.is_empty() || (was_passed_on && covers(&linked.disables, id)) || is_scheduled_by_primary(id, record)
+    let is_known = was_passed_on || came_with_failback(state, held, record);
+    id.is_empty() || (is_known && covers(&linked.disables, id))
 }
 
-/// Whether the record's primary has itself scheduled the deletion with this id, and still has its disable.
-fn is_scheduled_by_primary(id: &[SharedDisable], record: &SharedRecord) -> bool {
-    let is_own = |disable: &SharedDisable| disable.region == record.stamp.epoch.region;
-    let is_known = record
-        .linked
-        .as_ref()
-        .is_some_and(|linked| covers(&linked.disables, id));
-    !id.is_empty() && id.iter().all(is_own) && is_known
+/// Whether the record's primary scheduled the deletion of `held`, and then gave it the role without learning
+/// that it had accepted. That primary must not have been restored since, or it may have forgotten the deletion.
+fn came_with_failback(state: &State, held: &Key, record: &SharedRecord) -> bool {
+    let primary = &record.stamp.epoch;
+    let id = deletion_id(state, held);
+    if id.is_empty() || id.iter().any(|disable| disable.region != primary.region) || held.is_replica() {
+        return false;
+    }
+
+    held.multi_region.as_deref().is_some_and(|copy| {
+        missed_takeover(copy, record).is_some_and(|known| {
+            let giver = &known.stamp.epoch;
+            (&giver.region, giver.incarnation) == (&primary.region, primary.incarnation)
+                && giver.generation() == copy.epoch.generation()
+        })
+    })
+}
+
+/// The first of the record's takeovers that `copy` does not know of. It shows where their histories may have parted.
+fn missed_takeover<'a>(copy: &MultiRegion, record: &'a SharedRecord) -> Option<&'a Takeover> {
+    let mut takeovers = record.takeovers.iter();
+    takeovers.find(|known| !copy.takeovers.contains(known))
 }
 
 fn saved_changes(state: &State, key: KeyName) -> RolledBackChanges {
@@ -325,7 +349,7 @@ fn add_shared_changes(
 
     // A deletion that came with a failback is not this site's change, and may have been cancelled since.
     let mut settings = Linked::of(held);
-    if is_scheduled_by_primary(deletion_id(state, held), record)
+    if came_with_failback(state, held, record)
         && let Some(own) = settings.as_mut().and_then(|own| own.protected.as_mut())
     {
         own.deletion = None;

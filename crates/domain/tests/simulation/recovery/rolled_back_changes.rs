@@ -2,12 +2,13 @@
 //! saves them so that an operator can reapply them. It does not save replicated changes, even if the
 //! successor has overwritten them since.
 
-use super::failover::{promote, rotate};
+use super::failover::{promote, rotate, run_rounds};
 use super::protected_keys::{fail_back, installation, protected, restore, states};
 use super::restored_together::delete;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::multi_region::handovers::begin_move;
+use itertools::iproduct;
 use kms_domain::model::command::{EnableKeyRotation, RotateKey, SettleAside};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::recovery::{RolledBackChanges, RotationSetting};
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 /// The region that is lost. `SUCCESSOR` takes over its keys.
 const LOST: usize = 0;
 const SUCCESSOR: usize = 1;
+const WITNESS: usize = 2;
 
 #[test]
 fn replicated_changes_are_not_saved_as_rolled_back() {
@@ -199,6 +201,60 @@ fn deletion_that_was_cancelled_after_an_unconfirmed_failback_is_not_rolled_back(
         assert_eq!(rolled_back(&world), [], "restored: {is_restored}");
         assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
     }
+}
+
+/// A later disable of the restored site does not show that it knew of the deletion.
+#[test]
+fn deletion_that_a_restored_site_has_forgotten_is_listed() {
+    let (at_owner, key, [_, unprotected, converted]) = protected();
+    let mut standing_in = at_owner.fork();
+    fail_over(&mut standing_in);
+    reconnect_lost_region(&mut standing_in);
+
+    let restores = [
+        (&at_owner, LOST, &unprotected),
+        (&at_owner, LOST, &converted),
+        (&standing_in, SUCCESSOR, &standing_in.regions[SUCCESSOR].state),
+    ];
+    for ((case, (world, restored, backup)), has_failed_over, disables) in
+        iproduct!(restores.into_iter().enumerate(), [false, true], [false, true])
+    {
+        let (mut world, partner) = (world.fork(), 1 - restored);
+        delete(&mut world, restored, &key);
+        world.converge();
+        if has_failed_over {
+            promote(&mut world, restored, [partner, WITNESS]);
+        }
+
+        restore_and_lose_partner(&mut world, restored, backup);
+        assert_eq!(states(&world, &key)[restored], Some(KeyState::Enabled));
+        if disables {
+            world.propose_now(restored, Command::DisableKey(key)).unwrap();
+        }
+        world.regions[partner].cut_off = false;
+        world.converge();
+
+        let state = &world.regions[partner].state;
+        let saved = state.rolled_back_changes_of(&key);
+        assert_eq!(
+            saved.map(|saved| state.rolled_back_settings(&saved)),
+            Some(vec!["scheduled deletion"]),
+            "case {case}, failed over: {has_failed_over}, disables: {disables}"
+        );
+        assert_eq!(states(&world, &key), [Some(KeyState::Disabled); 2]);
+    }
+}
+
+/// The partner votes for the readmission, and is lost before it has sent anything.
+fn restore_and_lose_partner(world: &mut World, restored: usize, backup: &State) {
+    let partner = 1 - restored;
+    restore(world, restored, backup);
+    world.regions[partner].cut_off = true;
+    world.learn_resolution(WITNESS);
+    run_rounds(world);
+
+    promote(world, partner, [restored, WITNESS]);
+    world.lift_fence(restored);
 }
 
 fn world_with_a_key() -> (World, KeyName) {
