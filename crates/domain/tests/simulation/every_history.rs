@@ -39,6 +39,21 @@ struct Findings {
 }
 
 impl Findings {
+    /// Counts a history, and returns whether it keeps the promises.
+    fn judge(&mut self, history: &History) -> bool {
+        self.histories += 1;
+        let Err(violation) = history.judge() else {
+            return true;
+        };
+
+        if history.is_excused() {
+            self.excused += 1;
+        } else {
+            self.broken.push((history.events.clone(), violation));
+        }
+        false
+    }
+
     fn add(&mut self, other: Self) {
         self.histories += other.histories;
         self.broken.extend(other.broken);
@@ -58,11 +73,11 @@ impl Search {
         }
 
         // A history cannot move to another thread, so each thread plays the events of its branch again.
-        let branches = Vec::from_iter(branches.iter().map(|history| history.events.as_slice()));
+        let branches = Vec::from_iter(branches.into_iter().map(|history| history.events.clone()));
         let findings = Mutex::new(findings);
         run_in_parallel(branches, |events| {
             let mut found = Findings::default();
-            self.visit(self.play(events), &mut found);
+            self.visit(self.play(&events), &mut found);
             findings.lock().unwrap().add(found);
         });
 
@@ -82,28 +97,23 @@ impl Search {
     }
 
     /// Judges a history. If it keeps the promises, returns the histories that are one event longer.
-    fn extend(self, mut history: History, findings: &mut Findings) -> Vec<History> {
-        findings.histories += 1;
-        if let Err(violation) = history.judge() {
-            if history.is_excused() {
-                findings.excused += 1;
-            } else {
-                findings.broken.push((history.events.clone(), violation));
-            }
-            return Vec::new();
-        }
+    fn extend(self, mut history: History, findings: &mut Findings) -> impl Iterator<Item = History> + use<> {
+        let events = if findings.judge(&history) {
+            history.take_backups();
+            self.next_events(&history)
+        } else {
+            Vec::new()
+        };
+        events.into_iter().filter_map(move |event| history.then(event))
+    }
 
-        // Only a waiting period shows what a site does before the faults end, so a full history may end with one more.
-        history.take_backups();
-        let events = match history.events.len().cmp(&self.events_max) {
+    /// Only a waiting period shows what a site does before the faults end, so a full history may end with one more.
+    fn next_events(self, history: &History) -> Vec<Event> {
+        match history.events.len().cmp(&self.events_max) {
             Ordering::Less => history.next_events(self.kind.calls()),
             Ordering::Equal => vec![Event::Wait],
             Ordering::Greater => Vec::new(),
-        };
-        events
-            .into_iter()
-            .filter_map(|event| history.then(event))
-            .collect()
+        }
     }
 }
 
