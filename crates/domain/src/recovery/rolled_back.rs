@@ -287,35 +287,31 @@ fn has_uncancelled_deletion(state: &State, name: &KeyName, record: &SharedRecord
 fn has_reached_primary(state: &State, held: &Key, record: &SharedRecord, linked: &Linked) -> bool {
     let id = deletion_id(state, held);
     let was_passed_on = held.multi_region.as_deref().is_some_and(|copy| {
-        let takeover = missed_takeover(copy, record);
-        takeover.map_or(!copy.decides_shared_state(), |known| known.stamp >= copy.stamp())
+        // Within a generation, the role moves only by a handover, which carries the deletion.
+        let is_same_generation = copy.epoch.generation() == record.stamp.epoch.generation();
+        let mut takeovers = record.takeovers.iter();
+        match takeovers.find(|known| !copy.takeovers.contains(known)) {
+            Some(first_missed) => first_missed.stamp >= copy.stamp(),
+            None => !copy.decides_shared_state() || is_same_generation,
+        }
     });
-    let is_known = was_passed_on || came_with_failback(state, held, record);
-    id.is_empty() || (is_known && covers(&linked.disables, id))
+    id.is_empty()
+        || (was_passed_on && covers(&linked.disables, id))
+        || is_scheduled_by_primary(state, id, record)
 }
 
-/// Whether the record's primary scheduled the deletion of `held`, and then gave it the role without learning
-/// that it had accepted. That primary must not have been restored since, or it may have forgotten the deletion.
-fn came_with_failback(state: &State, held: &Key, record: &SharedRecord) -> bool {
-    let primary = &record.stamp.epoch;
-    let id = deletion_id(state, held);
-    if id.is_empty() || id.iter().any(|disable| disable.region != primary.region) || held.is_replica() {
-        return false;
-    }
-
-    held.multi_region.as_deref().is_some_and(|copy| {
-        missed_takeover(copy, record).is_some_and(|known| {
-            let giver = &known.stamp.epoch;
-            (&giver.region, giver.incarnation) == (&primary.region, primary.incarnation)
-                && giver.generation() == copy.epoch.generation()
-        })
-    })
-}
-
-/// The first of the record's takeovers that `copy` does not know of. It shows where their histories may have parted.
-fn missed_takeover<'a>(copy: &MultiRegion, record: &'a SharedRecord) -> Option<&'a Takeover> {
-    let mut takeovers = record.takeovers.iter();
-    takeovers.find(|known| !copy.takeovers.contains(known))
+/// Whether the record's primary has itself scheduled the deletion with this id, and remembers it. If that site
+/// was ever restored, only the deletion's own disable shows this, and a later one does not.
+fn is_scheduled_by_primary(state: &State, id: &[SharedDisable], record: &SharedRecord) -> bool {
+    let primary = &record.stamp.epoch.region;
+    let is_remembered = record.linked.as_ref().is_some_and(|linked| {
+        if state.was_restored(primary) {
+            id.iter().all(|disable| linked.disables.contains(disable))
+        } else {
+            covers(&linked.disables, id)
+        }
+    });
+    !id.is_empty() && id.iter().all(|disable| disable.region == *primary) && is_remembered
 }
 
 fn saved_changes(state: &State, key: KeyName) -> RolledBackChanges {
@@ -347,9 +343,9 @@ fn add_shared_changes(
         now => !state.differences(own, now).is_empty(),
     };
 
-    // A deletion that came with a failback is not this site's change, and may have been cancelled since.
+    // A deletion that the primary has scheduled is not this site's change, and may have been cancelled since.
     let mut settings = Linked::of(held);
-    if came_with_failback(state, held, record)
+    if is_scheduled_by_primary(state, deletion_id(state, held), record)
         && let Some(own) = settings.as_mut().and_then(|own| own.protected.as_mut())
     {
         own.deletion = None;

@@ -203,6 +203,47 @@ fn deletion_that_was_cancelled_after_an_unconfirmed_failback_is_not_rolled_back(
     }
 }
 
+#[test]
+fn restored_successor_does_not_list_a_deletion_that_the_owner_has_cancelled() {
+    for scheduler in [LOST, SUCCESSOR] {
+        let (mut world, key, _) = protected();
+        if scheduler == LOST {
+            delete(&mut world, LOST, &key);
+            world.converge();
+        }
+        fail_over(&mut world);
+        if scheduler == SUCCESSOR {
+            delete(&mut world, SUCCESSOR, &key);
+        }
+        let backup = world.regions[SUCCESSOR].state.clone();
+
+        fail_back(&mut world);
+        world.propose_now(LOST, Command::CancelKeyDeletion(key)).unwrap();
+        world.converge();
+        restore(&mut world, SUCCESSOR, &backup);
+        world.recover_and_converge(&[SUCCESSOR]);
+        let saved = world.regions[SUCCESSOR].state.rolled_back_changes().next();
+        assert_eq!(saved, None, "scheduled at {scheduler}");
+    }
+}
+
+#[test]
+fn deletion_that_the_owner_cancelled_after_an_interrupted_failback_is_not_rolled_back() {
+    let (mut world, key, _) = protected();
+    delete(&mut world, LOST, &key);
+    world.converge();
+    fail_over(&mut world);
+    reconnect_lost_region(&mut world);
+
+    world.regions[SUCCESSOR].cut_off = true;
+    begin_move(&mut world, &key, SUCCESSOR, LOST);
+    promote(&mut world, SUCCESSOR, [LOST, WITNESS]);
+    world.propose_now(LOST, Command::CancelKeyDeletion(key)).unwrap();
+    world.regions[SUCCESSOR].cut_off = false;
+    world.converge();
+    assert_eq!(world.regions[SUCCESSOR].state.rolled_back_changes().next(), None);
+}
+
 /// A later disable of the restored site does not show that it knew of the deletion.
 #[test]
 fn deletion_that_a_restored_site_has_forgotten_is_listed() {
