@@ -288,7 +288,7 @@ fn has_reached_primary(state: &State, held: &Key, record: &SharedRecord, linked:
     let id = deletion_id(state, held);
     let was_passed_on = held.multi_region.as_deref().is_some_and(|copy| {
         // If a primary has missed no takeover, it has handed the deletion over, or another site took over the
-        // same record as it did. Only the generation tells these apart, so a later one lists the deletion.
+        // same record as it did. A takeover needs a later generation, so the deletion is listed in that case.
         let is_same_generation = copy.epoch.generation() == record.stamp.epoch.generation();
         let mut takeovers = record.takeovers.iter();
         match takeovers.find(|known| !copy.takeovers.contains(known)) {
