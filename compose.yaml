@@ -2,7 +2,7 @@
 # It accepts any credentials and its traffic is unencrypted, so never store real secrets in it.
 services:
   kms:
-    image: concord-kms:0.7.0
+    image: concord-kms:0.8.0
     build:
       context: .
       args: [CONCORD_COMMIT]

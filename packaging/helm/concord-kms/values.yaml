@@ -24,7 +24,7 @@ extraSecrets: []
 image:
   # A release's chart names the published image. With the chart of a checkout, name that image or your own.
   repository: concord-kms
-  # The default is the chart's appVersion. A digest may follow the tag: 0.7.0@sha256:...
+  # The default is the chart's appVersion. A digest may follow the tag: 0.8.0@sha256:...
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
