@@ -40,7 +40,7 @@
 pub const FEATURE_LEVEL: u32 = 15;
 
 /// The newest feature level that a release supports. The rules and formats up to this level are frozen.
-pub const NEWEST_RELEASED_LEVEL: u32 = 14;
+pub const NEWEST_RELEASED_LEVEL: u32 = 15;
 
 // At most one level is unreleased.
 const _: () = assert!(matches!(FEATURE_LEVEL - NEWEST_RELEASED_LEVEL, 0 | 1));

@@ -20,7 +20,7 @@
 //! overwrite an existing file.
 //!
 //! ```sh
-//! export CONCORD_SIM_LEVEL=15 CONCORD_SIM_LOGS=$(mktemp -d)
+//! export CONCORD_SIM_LEVEL=16 CONCORD_SIM_LOGS=$(mktemp -d)
 //! CONCORD_SIM_SEEDS=30 cargo test -p kms-domain --test main simulation:: -- --skip fault_detection
 //! cargo test -p kms-domain --test main record_newest_level -- --ignored --nocapture
 //! ```

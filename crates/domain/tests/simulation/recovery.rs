@@ -9,6 +9,7 @@ mod kmip_searches;
 pub(crate) mod lost_primary;
 mod merged_changes;
 mod missed_deletions;
+mod operators_settings;
 mod partner_policies;
 mod protected_imports;
 pub(crate) mod protected_keys;

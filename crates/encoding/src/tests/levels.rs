@@ -16,7 +16,7 @@ const PACKAGE: &str = "concord.kms.internal.state.v1.";
 const SAMPLES: u64 = 1_000;
 
 /// Digest of the lines up to `NEWEST_RELEASED_LEVEL`, sorted by name. Only a release may change it.
-const RELEASED_LINES_SHA256: &str = "8c04add2920f322dc81524967c24a8ab0d86f84dbf522729f226ae58504691a9";
+const RELEASED_LINES_SHA256: &str = "7137b3170136dc6809c5b0890f41049655d4e1243bf20037fd2d605d62fe6630";
 
 /// The names of all fields and enum values in state.proto, without the package prefix.
 fn declared(pool: &DescriptorPool) -> Vec<String> {

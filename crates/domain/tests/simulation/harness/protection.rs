@@ -53,7 +53,7 @@ impl World {
         self.propose_now(here, command).and(Ok(name))
     }
 
-    fn ordinary_key(&mut self, here: usize) -> CreateKey {
+    pub(crate) fn ordinary_key(&mut self, here: usize) -> CreateKey {
         let Command::CreateKey(mut create) = self.create_key(here) else {
             unreachable!("create_key returns CreateKey");
         };

@@ -1,7 +1,7 @@
 //! Stops random runs at random moments, and stores those with unfinished work. Do this before the floor rises:
 //!
 //! ```sh
-//! CONCORD_SIM_LEVEL=15 cargo test -p kms-domain --test main record_unfinished_runs -- --ignored
+//! CONCORD_SIM_LEVEL=16 cargo test -p kms-domain --test main record_unfinished_runs -- --ignored
 //! ```
 
 use super::format::{Series, StoredRun};
