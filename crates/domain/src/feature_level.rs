@@ -21,6 +21,7 @@
 //! | 13 | 0.5.0 | Protected accounts, witnesses, adopted keys, revocation lists, KMIP across regions |
 //! | 14 | 0.6.0 | Merged revocations, management at a successor, protected grants and imports, retirement |
 //! | 15 | 0.7.0 | Merged cancellations, identified deactivations, parcels, a call for each question, failback of accounts |
+//! | 16 | 0.8.0 | No rule or format differs from level 15 yet |
 //!
 //! A node serves two levels: [`FEATURE_LEVEL`], and the *floor*, which is the newest level of the previous release
 //! (`OLDEST_SERVED_LEVEL` in `kms-proto`). Below the floor, a node only replays its log and then raises its region.
@@ -37,7 +38,7 @@
 //! command, and `crates/encoding/tests/golden/levels.txt` that of each stored field.
 
 /// The newest feature level that this version supports.
-pub const FEATURE_LEVEL: u32 = 15;
+pub const FEATURE_LEVEL: u32 = 16;
 
 /// The newest feature level that a release supports. The rules and formats up to this level are frozen.
 pub const NEWEST_RELEASED_LEVEL: u32 = 15;
