@@ -7,8 +7,10 @@
 mod access;
 mod admissions;
 mod audit;
+mod disaster;
 mod expected;
 mod failover;
+mod interrupted;
 mod key_stores;
 mod keys;
 mod killed_region;
@@ -16,6 +18,7 @@ mod kmip;
 mod level_12;
 mod level_13;
 mod level_14;
+mod level_15;
 mod seals;
 
 use anyhow::Context;
@@ -96,6 +99,13 @@ fn delete_image(cluster: &TestCluster, node: &NodeName) -> anyhow::Result<()> {
 async fn check_level(cluster: &TestCluster, node: &NodeName, stored_level: u32) -> anyhow::Result<()> {
     let level = status(cluster, node).await?.feature_level;
     assert_eq!(level, stored_level.max(OLDEST_SERVED_LEVEL), "{node}");
+    Ok(())
+}
+
+async fn raise_level(cluster: &TestCluster, region: &str) -> anyhow::Result<()> {
+    cluster.kmsctl(&["--context", region, "region", "raise-feature-level", "--yes"])?;
+    let raised = status(cluster, &NodeName::new(region, 1)).await?;
+    assert_eq!(raised.feature_level, raised.newest_feature_level, "{region}");
     Ok(())
 }
 
@@ -200,11 +210,25 @@ async fn store_of_release_cede5b97_opens_completely() -> anyhow::Result<()> {
     open_store(&Store::read("cede5b97")?, 14).await
 }
 
-/// us-east-1 reads its snapshot and the entries after it, and eu-west-1 replays its whole log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn store_of_release_162629fc_opens_completely() -> anyhow::Result<()> {
+    open_store(&Store::read("162629fc")?, 15).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn store_of_release_cede5b97_opens_without_its_images() -> anyhow::Result<()> {
-    let store = Store::read("cede5b97")?;
+    open_without_images(Store::read("cede5b97")?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn store_of_release_162629fc_opens_without_its_images() -> anyhow::Result<()> {
+    open_without_images(Store::read("162629fc")?).await
+}
+
+/// us-east-1 reads its snapshot and the entries after it, and eu-west-1 replays its whole log.
+async fn open_without_images(store: Store) -> anyhow::Result<()> {
     let cluster = store.cluster(&[EAST, WEST]).await?;
     for node in cluster.nodes() {
         delete_image(&cluster, &node)?;
@@ -220,6 +244,9 @@ async fn store_of_release_cede5b97_opens_without_its_images() -> anyhow::Result<
         check_contents(&cluster, &store, region).await?;
     }
     level_14::check_copies(&cluster, &store).await?;
+    if let Some(expected) = store.expected.get("level_15") {
+        level_15::check_copies(&cluster, &store, expected).await?;
+    }
     cluster.passed();
     Ok(())
 }
@@ -232,6 +259,9 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     for region in [EAST, WEST] {
         access::check_last_uses(&cluster, region, &store.last_uses)?;
     }
+    if let Some(expected) = expected.get("level_15") {
+        level_15::check_records(&cluster, store, expected)?;
+    }
     for region in [EAST, WEST] {
         check_level(&cluster, &NodeName::new(region, 1), level).await?;
         if let Some(rights) = rights {
@@ -242,9 +272,7 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     }
     // Raising the feature level may migrate rows, so everything is checked again afterwards.
     for region in [EAST, WEST] {
-        cluster.kmsctl(&["--context", region, "region", "raise-feature-level", "--yes"])?;
-        let raised = status(&cluster, &NodeName::new(region, 1)).await?;
-        assert_eq!(raised.feature_level, raised.newest_feature_level, "{region}");
+        raise_level(&cluster, region).await?;
         check_contents(&cluster, store, region).await?;
     }
     if let Some(expected) = expected.get("level_13") {
@@ -255,6 +283,10 @@ async fn open_store(store: &Store, level: u32) -> anyhow::Result<()> {
     }
     if let Some(expected) = expected.get("level_14") {
         level_14::check(&cluster, store, expected).await?;
+    }
+    if let Some(expected) = expected.get("level_15") {
+        level_15::check_copies(&cluster, store, expected).await?;
+        level_15::check_recovery(&cluster, &expected["deleted"]).await?;
     }
     keys::check_other_account(&cluster, &expected["other"]).await?;
     keys::check_replication(&cluster, expected).await?;
@@ -282,6 +314,9 @@ async fn check_contents(cluster: &TestCluster, store: &Store, region: &str) -> a
     }
     if store.expected.get("level_14").is_some() {
         level_14::check_contents(cluster, store, region).await?;
+    }
+    if store.expected.get("level_15").is_some() {
+        level_15::check_contents(cluster, store, region).await?;
     }
     Ok(())
 }
@@ -332,6 +367,18 @@ async fn backup_of_release_cede5b97_restores_completely() -> anyhow::Result<()> 
 #[ignore = "long tier"]
 async fn archived_log_of_release_cede5b97_restores_completely() -> anyhow::Result<()> {
     restore_backup(Store::read("cede5b97")?, Source::BackupStore).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn backup_of_release_162629fc_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("162629fc")?, Source::File).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn archived_log_of_release_162629fc_restores_completely() -> anyhow::Result<()> {
+    restore_backup(Store::read("162629fc")?, Source::BackupStore).await
 }
 
 enum Source {

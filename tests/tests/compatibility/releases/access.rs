@@ -130,7 +130,7 @@ pub(super) async fn credentials_of(
 ) -> anyhow::Result<Credentials> {
     let access_key = |name: &str| {
         let key = &rights["callers"][name];
-        Credentials::from_keys(text(&key[0]), text(&key[1]), None)
+        Credentials::from_keys(text(&key[0]), text(&key[1]), key[2].as_str().map(str::to_owned))
     };
     let role = |name| format!("arn:aws:iam::{ACCOUNT}:role/{name}");
     let session = ("RoleSessionName", "kept");

@@ -58,8 +58,14 @@ async fn killed_region_of_release_5ec3c94d_loses_no_write() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
 async fn killed_region_of_release_cede5b97_loses_no_write() -> anyhow::Result<()> {
     open_region("cede5b97").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn killed_region_of_release_162629fc_loses_no_write() -> anyhow::Result<()> {
+    open_region("162629fc").await
 }
 
 fn folder_of(release: &str) -> PathBuf {

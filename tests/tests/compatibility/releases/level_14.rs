@@ -200,10 +200,18 @@ async fn check_recovery(cluster: &Cluster, store: &Store, deleted: &Value) -> an
     .await
 }
 
-/// The release restored this node to a point before four revocations, and listed them as lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fenced_node_of_release_cede5b97_keeps_its_lost_revocations() -> anyhow::Result<()> {
-    let store = Store::read("cede5b97")?;
+    open_fenced_node(Store::read("cede5b97")?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fenced_node_of_release_162629fc_keeps_its_lost_revocations() -> anyhow::Result<()> {
+    open_fenced_node(Store::read("162629fc")?).await
+}
+
+/// The release restored this node to a point before four revocations, and listed them as lost.
+async fn open_fenced_node(store: Store) -> anyhow::Result<()> {
     let expected = &store.expected["level_14"]["restored"];
     let node = NodeName::new(EAST, expected["node"].as_u64().context("no node id")?);
     let mut cluster = TestCluster::from_release_with(&store.folder, &[EAST], |plan| {
