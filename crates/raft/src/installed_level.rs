@@ -16,7 +16,7 @@ use crate::state_machine::decode_row;
 /// Timeout for the running node to respond, including the connection.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks the running node at `address` for the highest level that its binary supports. Release 0.1.0 reports zero.
+/// Asks the running node at `address` for the highest level that its binary supports. It is zero if the binary reports none.
 ///
 /// # Errors
 /// If the node does not respond.

@@ -3,8 +3,8 @@
 //! A leader raises its region to the floor with only a quorum, which cannot be undone. Because of this check, that
 //! happens only once a majority has been upgraded. Until then an upgraded node takes no part, and can be rolled back.
 //!
-//! At the floor, an old binary stops when it reads the entry that raised the level, or a snapshot. Release
-//! 0.1.0 would accept the snapshot, so the leader asks for a member's level before it sends one.
+//! A leader sends such a member neither entries nor snapshots, because not every old binary notices a level that it
+//! lacks. The member keeps running with its old state, but serves nobody, because it never reaches a read index.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,17 +53,6 @@ impl OldMembers {
     /// # Errors
     /// [`CallError::TooOld`], or the reason why the query failed.
     pub(super) async fn check(&self, member: &Peer, header: &pb::CallHeader) -> Result<(), CallError> {
-        if is_below_floor(self.level_of(member, header).await?) {
-            return Err(CallError::TooOld(member.node_id()));
-        }
-        Ok(())
-    }
-
-    /// Returns the highest level that the sender of `header` supports. Release 0.1.0 reports zero.
-    ///
-    /// # Errors
-    /// If the member had to be queried, and that failed.
-    pub(super) async fn level_of(&self, member: &Peer, header: &pb::CallHeader) -> Result<u32, CallError> {
         let known = self
             .binaries()
             .get(&member.node_id())
@@ -71,13 +60,13 @@ impl OldMembers {
             .map(|binary| binary.level);
 
         match known {
-            Some(level) => Ok(level),
+            Some(level) => check_level(member, level),
             None => self.query(member).await,
         }
     }
 
-    /// Asks a member for its level, and remembers it.
-    async fn query(&self, member: &Peer) -> Result<u32, CallError> {
+    /// Like [`Self::check`], but always asks the member for its level, and remembers that.
+    pub(super) async fn query(&self, member: &Peer) -> Result<(), CallError> {
         let (response, header) = member.identify_unverified(RESPONSE_TIMEOUT).await?;
         let level = response.feature_level;
         let binary = Binary {
@@ -92,7 +81,21 @@ impl OldMembers {
                 "ignoring a member until it is upgraded, because it cannot reach feature level {OLDEST_SERVED_LEVEL}"
             );
         }
-        Ok(level)
+        check_level(member, level)
+    }
+
+    /// Whether the member has reported a served level, and no call to it has failed since.
+    pub(super) fn is_known_as_served(&self, node_id: NodeId) -> bool {
+        let binaries = self.binaries();
+        binaries
+            .get(&node_id)
+            .is_some_and(|binary| !is_below_floor(binary.level))
+    }
+
+    /// Forgets a served level. A level that is too old stays, so that this node can still name the member.
+    pub(super) fn forget_served(&self, node_id: NodeId) {
+        self.binaries()
+            .retain(|id, binary| *id != node_id || is_below_floor(binary.level));
     }
 
     /// Returns the members that were too old when they last identified themselves.
@@ -107,4 +110,12 @@ impl OldMembers {
     fn binaries(&self) -> MutexGuard<'_, BTreeMap<NodeId, Binary>> {
         self.binaries.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A binary that reports no level has level zero, and so is too old like any other.
+pub(super) fn check_level(member: &Peer, level: u32) -> Result<(), CallError> {
+    if is_below_floor(level) {
+        return Err(CallError::TooOld(member.node_id()));
+    }
+    Ok(())
 }

@@ -14,6 +14,7 @@ use tonic::{Code, ConnectError, Request, Response, Status};
 
 use super::dial::DialError;
 use super::local_node::LocalNode;
+use super::old_members::check_level;
 use crate::settings::RaftSettings;
 use crate::type_config::{Member, NodeId, TypeConfig};
 
@@ -32,7 +33,7 @@ pub(crate) enum CallError {
     /// The response's header does not match the expected peer.
     #[error("rejected a response that claims to be from node {0}: {1}")]
     ResponseRejected(NodeId, String),
-    /// The peer's binary cannot reach the floor, so its response was ignored.
+    /// The peer's binary cannot reach the floor, so it was sent nothing, or its response was ignored.
     #[error(
         "node {0} runs a release before {PREVIOUS_RELEASE}: upgrade it together with the region's other nodes"
     )]
@@ -140,10 +141,12 @@ impl Peer {
         Ok(reply)
     }
 
-    /// Queries the member's identity, applied index and feature level.
+    /// Queries the member's identity, applied index and feature level. Fails if the member is too old, because a
+    /// field that it does not know would pass for an answer.
     pub(crate) async fn identify(&self, timeout: Duration) -> Result<pb::IdentifyResponse, CallError> {
         let (response, header) = self.identify_unverified(timeout).await?;
         self.check_sender(&header).await?;
+        check_level(self, response.feature_level)?;
         Ok(response)
     }
 
@@ -223,12 +226,15 @@ impl Peer {
         Ok(())
     }
 
-    /// Returns the highest feature level that the sender of a response supports.
-    pub(super) async fn level_of(&self, reply: &impl PeerResponse) -> Result<u32, CallError> {
-        self.local
-            .old_members
-            .level_of(self, &self.header_of(reply)?)
-            .await
+    /// Fails if the member is too old to be sent entries or a snapshot. Asks it for its level, unless that is known.
+    pub(super) async fn check_binary(&self) -> Result<(), CallError> {
+        let old_members = &self.local.old_members;
+        if old_members.is_known_as_served(self.node_id) {
+            return Ok(());
+        }
+
+        // Boxed to keep this rare query out of the future of every append.
+        Box::pin(old_members.query(self)).await
     }
 
     /// Returns a response's header after checking its cluster, region and node id.
@@ -249,6 +255,9 @@ impl Peer {
 
     /// Converts the status of a failed call to an error, after handling any rejection details in it.
     pub(super) async fn failed(&self, status: &Status) -> CallError {
+        // The member may be restarting, with another binary.
+        self.local.old_members.forget_served(self.node_id);
+
         self.handle_rejection(status).await;
         self.error_of(status)
     }

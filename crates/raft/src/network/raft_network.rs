@@ -123,6 +123,12 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.follow_member();
+
+        // A heartbeat changes no state, and has no time for a further round trip.
+        if !rpc.entries.is_empty() {
+            self.replication.check_binary().await?;
+        }
+
         let message = pb::AppendEntriesRequest {
             header: self.replication.header(),
             vote: Some(vote_to_pb(&rpc.vote)),
@@ -184,6 +190,8 @@ impl RaftNetworkV2<TypeConfig> for RaftPeer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.follow_member();
+        self.replication.check_binary().await.map_err(RPCError::from)?;
+
         let sending = snapshot_sender::send(
             &self.replication,
             &self.peers.transfers,

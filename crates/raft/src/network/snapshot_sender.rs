@@ -96,7 +96,7 @@ async fn transfer(
                 attempt.record(received);
                 next = Some(received);
             }
-            Err(error) if failures == FAILURES_MAX || matches!(error, CallError::TooOld(_)) => {
+            Err(error) if failures == FAILURES_MAX => {
                 return Err(broken_transfer(error));
             }
             Err(error) => {
@@ -116,18 +116,10 @@ async fn offer_snapshot(
     mut message: pb::OfferSnapshotRequest,
 ) -> Result<pb::SnapshotProgress, CallError> {
     message.header = peer.header();
-    let progress = peer
-        .call(message, CHUNK_TIMEOUT, |mut client, request| async move {
-            client.offer_snapshot(request).await
-        })
-        .await?;
-
-    // Release 0.1.0, which reports no level, is the only one that installs a snapshot of a level that it
-    // lacks. It would skip the entry that stops it, and then apply the log by its own rules.
-    if peer.level_of(&progress).await? == 0 {
-        return Err(CallError::TooOld(peer.node_id()));
-    }
-    Ok(progress)
+    peer.call(message, CHUNK_TIMEOUT, |mut client, request| async move {
+        client.offer_snapshot(request).await
+    })
+    .await
 }
 
 async fn send_chunk(

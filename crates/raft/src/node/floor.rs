@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kms_domain::model::command::RaiseFeatureLevel;
-use kms_domain::vocabulary::{IamId, IamKind};
 use kms_domain::{Command, Proposal};
 use kms_proto::floor::OLDEST_SERVED_LEVEL;
 use tokio::time::Instant;
@@ -54,14 +53,7 @@ impl Core {
         );
 
         let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
-        let mut proposal = Proposal::internal((self.clock)().corrected, command);
-
-        // Release 0.1.0 accepts any level, and would keep serving from an unconverted state. It stops at an
-        // entry that it cannot decode, so add a guard on an IAM id. No resource has this id, so the guard
-        // always holds.
-        let absent = IamId::from_random(IamKind::Provider, [0; _]);
-        proposal.guard.iam.push((absent, None));
-
+        let proposal = Proposal::internal((self.clock)().corrected, command);
         self.propose_as_leader(encode_proposal(&proposal), Instant::now() + RETRY_INTERVAL)
             .await
             .map(drop)
