@@ -61,8 +61,16 @@ impl RegionPlan<'_, '_> {
         let Self { topology, region, .. } = *self;
         let name = &region.name;
 
-        // Status reports these as problems of their own, and nothing is known about what the region needs.
-        if topology.is_below_floor(region) || region.reachability() == Reachability::Denied {
+        // An empty plan would say that there is nothing to recover, although that is not known.
+        if topology.is_below_floor(region) {
+            return self.by_hand(format!(
+                "Upgrade {name}, as `kmsctl status` describes. Until then, this release can neither tell what it \
+                 needs nor recover it."
+            ));
+        }
+
+        // Status reports this as a problem of its own, and nothing is known about what the region needs.
+        if region.reachability() == Reachability::Denied {
             return;
         }
         if is_in_split_brain(topology, region) && !region.is_fenced() {

@@ -34,6 +34,14 @@ impl World {
         assert_eq!(report.severity, Failing);
         assert_eq!(report.problems_of_context(EU).len(), 1);
 
+        // Without a step, `kmsctl recover` would say that there is nothing to recover.
+        let steps = report
+            .plan
+            .iter()
+            .map(|step| (step.region.as_str(), &step.action));
+        assert_eq!(Vec::from_iter(steps), [(US, &crate::Action::ByHand)]);
+        assert!(report.plan[0].description.starts_with("Upgrade us-east-1"));
+
         let index = report
             .regions
             .iter()
@@ -68,6 +76,7 @@ fn seal(node: &mut RegionStatusResponse) {
     node.health = None;
     node.seals = Some(NodeSeals {
         sealed: true,
+        sealed_cause: Some("no seal opens".to_owned()),
         ..NodeSeals::default()
     });
 }
