@@ -44,30 +44,30 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("the runtime starts")
 });
 
-/// Sends the input as a whole request, as a batch between the paired regions, or as one shipment with the
-/// peer's valid signature. Checks that a signed shipment gets a response, that receipts decode, and that
+/// Sends the input as a whole request, or with the peer's valid signature as a batch or as one
+/// shipment. Checks that a single shipment gets a response, that receipts decode, and that
 /// neither the service nor the state machine panics.
 pub fn replication_request(bytes: &[u8]) -> bool {
     let Some((kind, bytes)) = bytes.split_first() else {
         return false;
     };
-    let (request, signed) = match *kind {
+    let (request, expected) = match *kind {
         WHOLE_REQUEST => match pb::ShipRequest::decode(bytes) {
             Ok(request) => (request, 0),
             Err(_) => return false,
         },
         BATCH => (request(bytes.to_vec()), 0),
-        SHIPMENT => (request(signed(bytes)), 1),
+        SHIPMENT => (request(batch_of(bytes)), 1),
         _ => return false,
     };
     match ship(request) {
         Ok(responses) => {
-            assert!(signed == 0 || responses.len() == signed);
+            assert!(expected == 0 || responses.len() == expected);
             responses.iter().any(is_receipt)
         }
         Err(status) => {
             assert_ne!(status.code(), Code::Internal, "a panic was caught: {status}");
-            assert_eq!(signed, 0, "a well-formed batch was rejected: {status}");
+            assert_eq!(expected, 0, "a well-formed batch was rejected: {status}");
             false
         }
     }
@@ -112,33 +112,34 @@ fn ship(request: pb::ShipRequest) -> Result<Vec<pb::ShipmentResponse>, Status> {
     result.map(|response| response.into_inner().responses)
 }
 
+/// Builds the request for a batch, signed by the peer region.
 fn request(shipments: Vec<u8>) -> pb::ShipRequest {
+    let (from, to) = (&PEER_KEYS.owner, &LOCAL_KEYS.owner);
+    let fields = Fields::new("concord.kms/shipments/v1")
+        .text(CLUSTER)
+        .region(&from.region)
+        .incarnation(&from.incarnation)
+        .region(&to.region)
+        .incarnation(&to.incarnation)
+        .bytes(&shipments);
+    let signature = PEER_KEYS.signing.sign(&fields).expect("a region signs");
+
     let to_message = |owner: &RegionIncarnation| pb::RegionIncarnation {
         region: owner.region.to_string(),
         incarnation: owner.incarnation.0.to_vec(),
     };
     pb::ShipRequest {
         cluster: CLUSTER.to_owned(),
-        from: Some(to_message(&PEER_KEYS.owner)),
-        to: Some(to_message(&LOCAL_KEYS.owner)),
+        from: Some(to_message(from)),
+        to: Some(to_message(to)),
         shipments,
-        signature: Vec::new(),
+        signature: signature.0.to_vec(),
     }
 }
 
-/// Builds a batch of one shipment, signed by the peer region.
-fn signed(shipment: &[u8]) -> Vec<u8> {
-    let (from, to) = (&PEER_KEYS.owner, &LOCAL_KEYS.owner);
-    let fields = Fields::new("concord.kms/shipment/v1")
-        .text(CLUSTER)
-        .region(&from.region)
-        .incarnation(&from.incarnation)
-        .region(&to.region)
-        .incarnation(&to.incarnation)
-        .bytes(shipment);
-    let signature = PEER_KEYS.signing.sign(&fields).expect("a region signs");
+fn batch_of(shipment: &[u8]) -> Vec<u8> {
     let length = u32::try_from(shipment.len()).expect("inputs are short");
-    [&length.to_be_bytes(), shipment, &signature.0].concat()
+    [&length.to_be_bytes(), shipment].concat()
 }
 
 /// The region under test, with a copy of its state that lasts for one request.
@@ -321,11 +322,11 @@ pub fn seeds() -> Vec<Seed> {
     let key = multi_region_key(0x15);
     let shipment = shipment(there, &LOCAL_KEYS.owner.region, &key.into(), &PeerEncryption);
     let shipment = encode_sealed_shipment(&shipment);
-    let batch = signed(&shipment);
+    let batch = batch_of(&shipment);
     let whole = request(batch.clone()).encode_to_vec();
     vec![
-        Seed::new("whole-request", [&[WHOLE_REQUEST], whole.as_slice()].concat()),
-        Seed::new("batch", [&[BATCH], batch.as_slice()].concat()),
+        Seed::new("signed-request", [&[WHOLE_REQUEST], whole.as_slice()].concat()),
+        Seed::new("signed-batch", [&[BATCH], batch.as_slice()].concat()),
         Seed::new("shipment", [&[SHIPMENT], shipment.as_slice()].concat()),
     ]
 }

@@ -73,7 +73,7 @@ function expectedResults() {
     ["split brain", "docs/runbooks/break-glass.html"],
     ["install two sites", "docs/operations/two-sites.html"],
     ["who can use a key", "docs/operations/key-access.html"],
-    ["upgrade 0.7.0", "docs/upgrades/0.7.0.html"],
+    ["upgrade 0.8.0", "docs/upgrades/0.8.0.html"],
     ...codes.map((code) => [code, `docs/reference/problems.html#${code}`]),
   ];
 }

@@ -2,10 +2,9 @@
 
 use crate::call::AdminCall;
 use crate::identities::{Page, account, describe_account, parse_field};
-use kms_domain::feature_level::DEFAULT_PROTECTION_LEVEL;
 use kms_domain::model::command::{CreateAccount, SetAccountStatus};
 use kms_domain::vocabulary::AccountId;
-use kms_domain::{Command, KmsError, State};
+use kms_domain::{Command, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
 use prost::Message;
@@ -19,7 +18,6 @@ impl AdminCall {
         let id = parse_field("account_id", &request.account_id)?;
         let name = request.name.clone();
         let command = if request.unprotected {
-            self.check_peers_store_opt_out().await?;
             Command::CreateUnprotectedAccount(CreateAccount { id, name })
         } else {
             Command::CreateAccount(CreateAccount { id, name })
@@ -28,22 +26,6 @@ impl AdminCall {
         Ok(v1::CreateAccountResponse {
             account: Some(account),
         })
-    }
-
-    /// An older site would drop the opt-out from the account's record, and could protect it after its upgrade.
-    async fn check_peers_store_opt_out(&self) -> Result<(), OperationError> {
-        let view = self.view_after_first_heartbeats().await?;
-        for site in view.state.sites() {
-            let level = self.replication.feature_level(&site.name);
-            if level.is_some_and(|level| level < DEFAULT_PROTECTION_LEVEL) {
-                return Err(KmsError::UnsupportedOperation(format!(
-                    "an account cannot opt out of protection until {} has feature level {DEFAULT_PROTECTION_LEVEL}",
-                    site.name
-                ))
-                .into());
-            }
-        }
-        Ok(())
     }
 
     /// Lists accounts, whatever their home region.

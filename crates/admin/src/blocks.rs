@@ -72,10 +72,10 @@ impl AdminCall {
         let decide = |allowed: &Authorized| {
             let state = allowed.state();
             let of = resolve_identity(state, &request.who)?;
-            if request.all_regions && state.has_parcels() {
+            if request.all_regions {
                 return Ok(AuthorizedChange::new(allowed, Command::UnblockEverywhere(of)));
             }
-            if request.lift_partners || request.all_regions {
+            if request.lift_partners {
                 return Ok(AuthorizedChange::new(allowed, Command::LiftBlocks(of)));
             }
             if state.block(&of).is_none()

@@ -91,7 +91,7 @@ impl AdminCall {
                 .iter()
                 .map(|former| member(former, None))
                 .collect(),
-            reuses_node_ids: self.raft.reuses_node_ids(),
+            reuses_node_ids: true,
             ..self.rebuilder.status()
         })
     }

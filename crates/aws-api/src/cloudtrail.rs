@@ -7,7 +7,6 @@ use crate::request;
 use crate::sigv4::Signed;
 use bytes::Bytes;
 use kms_authz::Action;
-use kms_domain::feature_level::WIDE_SEARCH_LEVEL;
 use kms_domain::vocabulary::{AccountId, KeyReference};
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
@@ -133,30 +132,18 @@ impl AwsApi {
             .filter(|peer| service.replication.is_partner(&peer.name))
             .cloned()
             .collect();
-        let reach = if state
-            .region()
-            .is_some_and(|region| region.feature_level >= WIDE_SEARCH_LEVEL)
-        {
-            Reach::Region(&partners, &service.replication)
-        } else {
-            Reach::Nodes
-        };
+        let reach = Reach::Region(&partners, &service.replication);
         drop(state);
         let page = service
             .audit
             .search_region(&filter, &position, limit, reach)
             .await;
 
-        let mut gaps: BTreeSet<String> = page
+        let gaps: BTreeSet<String> = page
             .gaps
             .into_iter()
             .map(|(site, gap)| text_for_account(&site, gap))
             .collect();
-        if matches!(reach, Reach::Nodes) && lookup.next_token.is_none() && !partners.is_empty() {
-            gaps.insert(
-                "the stand-ins and the archive are searched only once the upgrade is complete".to_owned(),
-            );
-        }
         let silent = gaps.into_iter().map(|text| unsearched_event(&text, call));
         let events = page
             .events

@@ -205,24 +205,18 @@ pub(crate) const OUTDATED_DELETION_REPORTS_LEVEL: u32 = 14;
 
 /// The deletion of a protected key has an id, and all copies merge its cancellation. It completes only once every
 /// holder has answered. A deletion or an EnableKey that does not survive a failover is listed.
-pub const CANCELLATIONS_LEVEL: u32 = 15;
+pub(crate) const CANCELLATIONS_LEVEL: u32 = 15;
 
 /// Every deactivation of an identity has an id, and a fenced region remembers which ordinary keys it has disabled.
 pub(crate) const IDENTIFIED_STATUS_LEVEL: u32 = 15;
 
 /// A change that a stand-in partner misses is left with the other members, and a stand-in knows the settings of its
 /// partners' multi-Region keys.
-pub const PARCELS_LEVEL: u32 = 15;
-
-/// A node can rejoin under its old id with a disk of a higher generation.
-pub const GENERATIONS_LEVEL: u32 = 15;
-
-/// A region can protect accounts by default, and an account can opt out of that when it is created.
-pub const DEFAULT_PROTECTION_LEVEL: u32 = 15;
+pub(crate) const PARCELS_LEVEL: u32 = 15;
 
 /// A restored region stays fenced until its lost revocations are decided, and applies an accepted one when its subject
 /// arrives. The old nodes of a restored region can fence themselves on the word of the backup store.
-pub const DECIDED_REVOCATIONS_LEVEL: u32 = 15;
+pub(crate) const DECIDED_REVOCATIONS_LEVEL: u32 = 15;
 
 /// A multi-Region key, a KMIP object, an imported key, a key in an external key store and the protected key of a dismissed
 /// site can be recovered too.
@@ -230,23 +224,13 @@ pub(crate) const WIDER_RECOVERY_LEVEL: u32 = 15;
 
 /// An account remembers its former homes, and a resolution can give it back to one. A dispute about the status of an
 /// identity travels with its record.
-pub const ACCOUNT_FAILBACK_LEVEL: u32 = 15;
+pub(crate) const ACCOUNT_FAILBACK_LEVEL: u32 = 15;
 
 /// A site lists the revocations and the new access keys that it has merged from a returning region.
 pub(crate) const MERGED_CHANGES_LEVEL: u32 = 15;
-
-/// An operator can suspend automatic failover. A region takes part in automatic steps only once it can store that.
-pub const AUTOMATIC_FAILOVER_LEVEL: u32 = 15;
-
-/// Audit records name the access key that started a session, and every node hides it from other accounts. A search finds
-/// a caller by every name, and any node can continue one in an archive or a stand-in.
-pub const WIDE_SEARCH_LEVEL: u32 = 15;
 
 /// A claimant does not ask a witness, which would always yield.
 pub(crate) const IMPLIED_YIELDS_LEVEL: u32 = 15;
 
 /// The owner of a protected key that has not changed since the failover rejoins it without a claim.
 pub(crate) const REJOINING_LEVEL: u32 = 15;
-
-/// One log entry can begin the handovers of many keys.
-pub const HANDOVER_BATCHES_LEVEL: u32 = 15;

@@ -7,7 +7,6 @@
 mod any_shipment;
 pub(crate) mod grants;
 pub(crate) mod identities;
-mod levels;
 mod materials_wanted;
 mod parcels;
 mod receive_key;

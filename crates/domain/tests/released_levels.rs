@@ -13,3 +13,7 @@ pub(crate) const KEPT_REVOCATIONS_LEVEL: u32 = 14;
 pub(crate) const MANAGEMENT_LEVEL: u32 = 14;
 pub(crate) const RETIREMENT_LEVEL: u32 = 14;
 pub(crate) const SHARED_GRANTS_LEVEL: u32 = 14;
+pub(crate) const CANCELLATIONS_LEVEL: u32 = 15;
+pub(crate) const PARCELS_LEVEL: u32 = 15;
+pub(crate) const ACCOUNT_FAILBACK_LEVEL: u32 = 15;
+pub(crate) const HANDOVER_BATCHES_LEVEL: u32 = 15;

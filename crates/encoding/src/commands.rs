@@ -74,10 +74,9 @@ every_command!(commands);
 /// The feature level that a region must have before this proposal may enter its log.
 ///
 /// A region below the floor accepts no proposal, so the result ignores the fields of levels up to the floor. If a
-/// newer level adds a field to an older command, check for that field in [`Command::level_of_fields`].
+/// newer level adds a field to an older command, check for that field here.
 pub fn feature_level_of(proposal: &Proposal) -> u32 {
-    let command = &proposal.command;
-    level_of_name(command).max(command.level_of_fields().unwrap_or(0))
+    level_of_name(&proposal.command)
 }
 
 /// A node's clock reading in a Pulse.

@@ -4,10 +4,10 @@
 //! that serves requests can therefore assume every feature up to the floor, in its own region and in its peers.
 
 /// The floor. It is the newest feature level of [`PREVIOUS_RELEASE`].
-pub const OLDEST_SERVED_LEVEL: u32 = 14;
+pub const OLDEST_SERVED_LEVEL: u32 = 15;
 
 /// The only earlier release whose programs run beside those of this one.
-pub const PREVIOUS_RELEASE: &str = "0.6.0";
+pub const PREVIOUS_RELEASE: &str = "0.7.0";
 
 /// Whether a region at this level, or a binary that supports no higher one, is too old for this release.
 pub const fn is_below_floor(level: u32) -> bool {

@@ -53,9 +53,8 @@ use tokio_util::sync::CancellationToken;
 pub use board::{Failure, PeerStatus};
 pub(crate) use connection::{call_any, call_promptly, call_with_timeout, client};
 pub use council::CouncilError;
-pub(crate) use heartbeat::problem_with;
 pub use heartbeat::{HeartbeatResponse, PeerHeartbeat};
-pub(crate) use peer_levels::served_level;
+pub(crate) use peer_levels::check_served;
 pub(crate) use sending::outcome_name;
 #[cfg(test)]
 pub(crate) use {

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{ConnectError, Status};
 
 use crate::ReplicationError;
-use crate::driver::{Handle, call_with_timeout, client, served_level};
+use crate::driver::{Handle, call_with_timeout, check_served, client};
 use crate::frame::Route;
 use crate::limits::FORWARDED_RESPONSE_BYTES_MAX;
 
@@ -93,7 +93,7 @@ impl Handle {
             };
 
             // The request has not been sent yet, so another endpoint may be tried.
-            if let Err(error) = served_level(shared, peer, &client, attempt_timeout(deadline, true)).await {
+            if let Err(error) = check_served(shared, peer, &client, attempt_timeout(deadline, true)).await {
                 last = error;
                 if tokio::time::Instant::now() >= deadline {
                     break;

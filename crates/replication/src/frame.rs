@@ -16,9 +16,6 @@ use crate::reseal::{incarnation_of_peer, incarnation_of_region};
 const LABEL: &str = "concord.kms/shipment/v1";
 const BATCH_LABEL: &str = "concord.kms/shipments/v1";
 
-/// The feature level from which a region accepts one signature for all shipments of a request.
-pub(crate) const SIGNED_BATCHES_LEVEL: u32 = 15;
-
 const LENGTH_BYTES: usize = 4;
 const SIGNATURE_BYTES: usize = 64;
 
@@ -111,7 +108,7 @@ impl Route {
             .bytes(content)
     }
 
-    /// Appends a shipment and its signature to a batch.
+    /// Appends a shipment and its own signature to the batch of a parcel.
     pub(crate) fn append_signed(
         &self,
         batch: &mut Vec<u8>,
@@ -131,40 +128,26 @@ impl Route {
         key: &RegionSigningKey,
     ) -> Result<pb::ShipRequest, CryptoError> {
         let signature = key.sign(&self.signed_fields(BATCH_LABEL, &shipments))?;
-        Ok(pb::ShipRequest {
+        Ok(self.address(pb::ShipRequest {
+            shipments,
             signature: signature.0.to_vec(),
-            ..self.request(shipments)
-        })
+            ..Default::default()
+        }))
     }
 
-    /// Splits a request into its shipments, and verifies that the source region signed each for this route.
+    /// Splits a request into its shipments, and verifies that the source region signed them for this route.
     pub(crate) fn verified_shipments<'a>(
         &self,
         request: &'a pb::ShipRequest,
         key: &RegionVerifyingKey,
-    ) -> Result<Vec<Result<&'a [u8], ReplicationError>>, ReplicationError> {
-        if request.signature.is_empty() {
-            let signed = split_batch(&request.shipments, REQUEST_SHIPMENTS_MAX)?.into_iter();
-            return Ok(signed
-                .map(|signed| self.verify(&signed, key).map(|()| signed.shipment))
-                .collect());
-        }
-
+    ) -> Result<Vec<&'a [u8]>, ReplicationError> {
         let signature = request.signature.as_slice().try_into();
         let signature = Signature(signature.map_err(|_| ReplicationError::Signature)?);
         key.verify(&self.signed_fields(BATCH_LABEL, &request.shipments), &signature)
             .map_err(|_| ReplicationError::Signature)?;
 
         let frames = split_frames::<0>(&request.shipments, REQUEST_SHIPMENTS_MAX)?;
-        Ok(frames.into_iter().map(|(shipment, _)| Ok(shipment)).collect())
-    }
-
-    /// Builds the request that carries a batch.
-    pub(crate) fn request(&self, shipments: Vec<u8>) -> pb::ShipRequest {
-        self.address(pb::ShipRequest {
-            shipments,
-            ..Default::default()
-        })
+        Ok(frames.into_iter().map(|(shipment, _)| shipment).collect())
     }
 
     /// Sets the cluster, sender and recipient of a request.
@@ -202,7 +185,7 @@ fn incarnation_message(value: &RegionIncarnation) -> pb::RegionIncarnation {
     }
 }
 
-/// One shipment of a batch, not verified yet.
+/// One shipment of a parcel, not verified yet.
 pub(crate) struct SignedShipment<'a> {
     pub(crate) shipment: &'a [u8],
     signature: [u8; SIGNATURE_BYTES],
@@ -217,7 +200,7 @@ pub(crate) fn append_unsigned(batch: &mut Vec<u8>, shipment: &[u8]) -> Result<()
     Ok(())
 }
 
-/// Splits a batch into signed shipments. Fails if it is truncated or has more than `shipments_max`.
+/// Splits a parcel's batch into signed shipments. Fails if it is truncated or has more than `shipments_max`.
 pub(crate) fn split_batch(
     batch: &[u8],
     shipments_max: usize,

@@ -7,7 +7,7 @@ use kms_domain::model::key::KeyName;
 use kms_domain::model::rows::KeyUsageRow;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_proto::internal::replication::v1 as pb;
-use tonic::{Code, Response, Status};
+use tonic::Status;
 
 use crate::ReplicationError;
 use crate::driver::{Handle, call_promptly};
@@ -40,7 +40,7 @@ impl Handle {
     /// Returns the last uses of at most [`KEYS_PER_QUESTION_MAX`] keys at a stand-in partner.
     ///
     /// # Errors
-    /// If the partner does not answer, or runs a release without this question.
+    /// If the partner does not answer.
     pub async fn key_uses_at(
         &self,
         partner: &RegionName,
@@ -63,15 +63,9 @@ impl Handle {
             ..Default::default()
         });
         let asking = call_promptly(&self.shared, peer, timeout, |mut client| async move {
-            match client.find_key_uses(question.clone()).await {
-                Ok(response) => Ok(response.map(Some)),
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                Err(status) => Err(status),
-            }
+            client.find_key_uses(question.clone()).await
         });
-        let mut answer = Box::pin(asking)
-            .await?
-            .ok_or_else(|| ReplicationError::Refused("its release does not report uses".to_owned()))?;
+        let mut answer = Box::pin(asking).await?;
 
         answer.silent_nodes.truncate(SILENT_NODES_MAX);
         let uses: Option<_> = answer.uses.into_iter().map(|used| decode(used, now)).collect();

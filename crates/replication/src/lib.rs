@@ -21,7 +21,6 @@ mod endpoints;
 mod error;
 mod forwarding;
 mod frame;
-mod heartbeat_questions;
 mod key_name;
 mod key_ring;
 mod key_uses;

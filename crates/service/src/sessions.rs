@@ -462,7 +462,7 @@ mod tests {
         }
     }
 
-    /// Release 0.6.0 drops one entry of `policies` for each managed policy, whatever the entry contains.
+    /// A node that reads a token drops one entry of `policies` for each managed policy, whatever the entry contains.
     #[test]
     fn token_has_a_placeholder_for_each_managed_policy() {
         let ids = ["ANPAAAAAAAAAAAAAAAAAA", "ANPABAAAAAAAAAAAAAAAA"];

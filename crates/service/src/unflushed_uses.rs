@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 /// The most connections to members that are kept open, and how long an idle one is kept.
 const CHANNELS_MAX: u64 = 32;
@@ -93,16 +93,7 @@ impl UnflushedUses {
         let request = pb::ListUnflushedUsesRequest {
             keys: keys.iter().map(KeyName::to_string).collect(),
         };
-        let newest = match (client.list_unflushed_uses(request).await, keys) {
-            (Ok(response), _) => response.into_inner().newest,
-            // A node of the previous release can be asked about one key.
-            (Err(status), [key]) if status.code() == Code::Unimplemented => {
-                let request = pb::GetUnflushedUseRequest { key: key.to_string() };
-                let newest = client.get_unflushed_use(request).await?.into_inner().newest;
-                BTreeMap::from_iter(newest.map(|used| (key.to_string(), used)))
-            }
-            (Err(status), _) => return Err(status),
-        };
+        let newest = client.list_unflushed_uses(request).await?.into_inner().newest;
 
         let uses: Option<_> = newest.into_iter().map(|(key, used)| decode(&key, used)).collect();
         uses.ok_or_else(|| Status::internal("it reported a malformed use"))
@@ -175,14 +166,5 @@ impl UsageInternal for UsageService {
             newest.extend(self.newest_of(&key)?.map(|used| (key, used)));
         }
         Ok(Response::new(pb::ListUnflushedUsesResponse { newest }))
-    }
-
-    async fn get_unflushed_use(
-        &self,
-        request: Request<pb::GetUnflushedUseRequest>,
-    ) -> Result<Response<pb::GetUnflushedUseResponse>, Status> {
-        self.check_member(&request)?;
-        let newest = self.newest_of(&request.get_ref().key)?;
-        Ok(Response::new(pb::GetUnflushedUseResponse { newest }))
     }
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The commit of the previous release, the only one that runs beside this one.
-pub const PREVIOUS: &str = "cede5b97";
+pub const PREVIOUS: &str = "162629fc";
 
 /// Returns the path of `RELEASE-kmsd-ARCHITECTURE.xz` in the folder `CONCORD_RELEASED_PROGRAMS`, or reports
 /// a skip.

@@ -8,6 +8,9 @@ use kms_harness::cluster::Cluster;
 
 const EAST: &str = "us-east-1";
 
+/// The commits and levels of the newest release that is too old, and of the only one that reports no level.
+const OLD_RELEASES: [(&str, u32); 2] = [("cede5b97", 14), ("490e71a", 1)];
+
 /// What every message about a region below the floor advises.
 const UPGRADE_STEP: &str = "upgrade all nodes of";
 

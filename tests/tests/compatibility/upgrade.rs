@@ -2,7 +2,6 @@
 //! is replaced, while the other region still runs the release.
 
 mod access;
-mod grants;
 mod kmip;
 mod scripts;
 mod stand_in;
@@ -35,7 +34,7 @@ const KEYS_PER_STEP: u64 = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn rolling_upgrade_from_cede5b97_loses_no_write() -> anyhow::Result<()> {
+async fn rolling_upgrade_from_162629fc_loses_no_write() -> anyhow::Result<()> {
     let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());
     };

@@ -11,7 +11,6 @@ use crate::convert::time;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::HeaderMap;
-use kms_domain::feature_level::DECIDED_REVOCATIONS_LEVEL;
 use kms_domain::vocabulary::{AccountId, Timestamp};
 use kms_domain::{KmsError, State};
 use kms_keyring::Keyring;
@@ -46,12 +45,10 @@ pub(crate) fn signer(keyring: &Keyring, state: &State) -> Result<Markers, Operat
 
 /// Names the region's certificate revocation lists. An approval covers them, so that it ends when its approver is revoked.
 pub(crate) fn revocations_in_force(state: &State) -> String {
-    // The nodes of the previous release must be able to verify approvals until all are upgraded.
-    let level = state.region().map_or(0, |region| region.feature_level);
-    let lists = state
+    state
         .revocation_lists()
-        .filter(|_| level >= DECIDED_REVOCATIONS_LEVEL);
-    lists.map(|list| URL_SAFE_NO_PAD.encode(list.id)).collect()
+        .map(|list| URL_SAFE_NO_PAD.encode(list.id))
+        .collect()
 }
 
 /// Whether two certificates name one person. A reader would not tell `alice` from `Alice`.

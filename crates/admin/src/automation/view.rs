@@ -7,7 +7,6 @@ use crate::call::AdminCall;
 use futures_util::future::join_all;
 use kms_diagnosis::{ContextObservation, NodeError, NodeObservation, Observations};
 use kms_domain::State;
-use kms_domain::feature_level::AUTOMATIC_FAILOVER_LEVEL;
 use kms_domain::vocabulary::{RegionName, Timestamp};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
@@ -109,9 +108,9 @@ impl StatusSource for Automation {
 }
 
 impl AdminCall {
-    /// Returns `None` while the region could not store a suspension, and so must neither take nor allow a step.
+    /// Returns `None` until the node has a region.
     pub(crate) fn automatic_failover(&self, state: &State) -> Option<v1::AutomaticFailover> {
-        (state.region()?.feature_level >= AUTOMATIC_FAILOVER_LEVEL).then(|| v1::AutomaticFailover {
+        state.region().map(|_| v1::AutomaticFailover {
             after_s: self.config.failover.map(|section| section.automatic_after_s),
             suspended_s: self.suspended_s(state),
             steps: self.automatic_steps.get(),

@@ -1,13 +1,12 @@
 //! Failback: returns the primary roles that this region took over to their original region, using planned
 //! moves, and then the accounts.
 
-mod accounts;
+pub(crate) mod accounts;
 
 use crate::call::AdminCall;
 use crate::council::region_name;
 use crate::identities::parse_field;
 use futures_util::{StreamExt, stream};
-use kms_domain::feature_level::HANDOVER_BATCHES_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::{BeginHandovers, UpdatePrimaryRegion};
 use kms_domain::model::key::{Key, KeyName};
@@ -99,15 +98,10 @@ impl AdminCall {
         let (earlier, new): (Vec<KeyName>, Vec<KeyName>) = keys
             .into_iter()
             .partition(|key| is_moving(&view.state, key, &region));
-        let has_batches = view
-            .state
-            .region()
-            .is_some_and(|own| own.feature_level >= HANDOVER_BATCHES_LEVEL);
-        let batch_keys = if has_batches { KEYS_PER_SETTLEMENT_MAX } else { 1 };
         drop(view);
 
         let batches: Vec<_> = new
-            .chunks(batch_keys)
+            .chunks(KEYS_PER_SETTLEMENT_MAX)
             .map(|keys| self.begin_moves(keys, &region, request.keeps_imported_material))
             .collect();
         let refusals: Vec<_> = stream::iter(batches)

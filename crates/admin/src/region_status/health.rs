@@ -4,6 +4,7 @@ use super::key_warnings;
 use crate::automation::automatic_failovers;
 use crate::call::AdminCall;
 use crate::certificates::{expiries, personal_expiries};
+use crate::recovery::failback::accounts::has_accounts_of;
 use crate::recovery::failback::{has_keys_of, has_movable_keys_of};
 use kms_domain::State;
 use kms_domain::limits::LOG_TIME_LAG_MS_MAX;
@@ -193,7 +194,7 @@ impl AdminCall {
     pub(crate) fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
         let heartbeat = self.replication.heartbeat(&peer.name);
         let heartbeat = heartbeat.as_ref();
-        let has_accounts = self.has_accounts_of(state, &peer.name);
+        let has_accounts = has_accounts_of(state, &peer.name);
         let automatic = automatic_failovers(state, &peer.name);
 
         v1::PeerHealth {

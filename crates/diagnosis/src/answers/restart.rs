@@ -22,7 +22,7 @@ impl Need {
     fn of(seal: &SealStatus) -> Self {
         match seal.provider.as_str() {
             _ if !seal.automatic || seal.problem.is_some() => Self::Operator,
-            "file" if seal.is_systemd_credential() => Self::Credential,
+            "file" if seal.systemd_credential() => Self::Credential,
             "file" => Self::File,
             "kms" => Self::Kms,
             _ => Self::Token,

@@ -12,8 +12,7 @@ const ALIVE_WITHIN_MS: u64 = 2_000;
 /// Whether a node is known to have an empty data folder.
 pub fn has_no_data(node: &RegionStatusResponse) -> bool {
     if is_sealed(node) {
-        // A sealed node of the previous release reports neither field.
-        node.raft_port != 0 && !node.is_formatted
+        !node.is_formatted
     } else {
         node.members.is_empty() && node.incarnation.is_empty()
     }
@@ -80,14 +79,10 @@ impl<'a> RegionPlan<'_, 'a> {
             .copied()
             .filter(|node| !region.is_replaced(node));
 
-        // A deposed leader's log can be longer than one with later, committed entries. The previous release reports no term.
-        let has_terms = candidates
-            .clone()
-            .all(|node| has_no_data(node) || node.last_log_term.is_some());
-        let newest = candidates.rev().max_by_key(|node| {
-            let term = node.last_log_term.filter(|_| has_terms);
-            (!has_no_data(node), term, node.last_log_index)
-        });
+        // A deposed leader's log can be longer than one with later, committed entries.
+        let newest = candidates
+            .rev()
+            .max_by_key(|node| (!has_no_data(node), node.last_log_term, node.last_log_index));
         if self.is_rolled_back() {
             return newest;
         }

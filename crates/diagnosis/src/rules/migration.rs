@@ -7,7 +7,9 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
     let regions = topology.others(region).into_iter().chain([region]);
     // A region's own nodes decide whether it reads through. Its stand-ins must then do the same.
     let mut needed = regions.flat_map(|owner| {
-        let configured = owner.node_health().flat_map(|(_, health)| health.read_throughs());
+        let configured = owner
+            .node_health()
+            .flat_map(|(_, health)| health.previous_kms_accounts.clone());
         configured
             .filter(move |entry| entry.region == owner.name)
             .map(move |entry| (owner, entry))
@@ -18,12 +20,12 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Option<Prob
         });
         let is_paused = owner
             .node_health()
-            .any(|(_, health)| health.paused_read_throughs().contains(&entry));
+            .any(|(_, health)| health.paused_previous_kms_accounts.contains(&entry));
         serving.find_map(|(node, health)| {
             // During a pause, the section may be removed one node at a time.
-            let reason = if !is_paused && !health.read_throughs().contains(&entry) {
+            let reason = if !is_paused && !health.previous_kms_accounts.contains(&entry) {
                 format!("[[previous_kms]] is missing for account {entry}")
-            } else if owner.name != region.name && health.paused_read_throughs().contains(&entry) != is_paused {
+            } else if owner.name != region.name && health.paused_previous_kms_accounts.contains(&entry) != is_paused {
                 format!(
                     "reading through for account {entry} is {}, unlike in that region; repeat `kmsctl migrate {}`",
                     if is_paused { "not paused" } else { "paused" },

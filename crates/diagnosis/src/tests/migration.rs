@@ -22,7 +22,6 @@ fn summary(world: &World) -> Option<String> {
     )
 }
 
-/// The stand-in runs the previous release, which reports its accounts only as text.
 #[test]
 fn stand_in_must_read_through_like_its_partner() {
     let mut world = World::healthy();
@@ -35,7 +34,7 @@ fn stand_in_must_read_through_like_its_partner() {
         format!("On node 1 of {EU}, [[previous_kms]] is missing for account {ACCOUNT_IN_US}.")
     );
 
-    world.health(EU, |health| health.previous_kms = vec![ACCOUNT_IN_US.to_owned()]);
+    world.health(EU, |health| health.previous_kms_accounts = vec![account_in_us()]);
     assert_eq!(summary(&world), None);
 
     world.health(US, |health| {
@@ -44,7 +43,7 @@ fn stand_in_must_read_through_like_its_partner() {
     assert!(summary(&world).unwrap().contains("is not paused"));
 
     world.health(EU, |health| {
-        health.paused_previous_kms = vec![ACCOUNT_IN_US.to_owned()]
+        health.paused_previous_kms_accounts = vec![account_in_us()]
     });
     assert_eq!(summary(&world), None);
 }

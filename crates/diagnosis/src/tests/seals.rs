@@ -13,8 +13,10 @@ fn problem_of_sealed_region(seals: &[SealStatus]) -> Problem {
             node_id: node.node_id,
             newest_feature_level: node.newest_feature_level,
             not_serving_reason: Some("sealed: no seal opens".to_owned()),
+            is_formatted: true,
             seals: Some(NodeSeals {
                 sealed: true,
+                sealed_cause: Some("no seal opens".to_owned()),
                 seals: seals.to_vec(),
                 ..NodeSeals::default()
             }),

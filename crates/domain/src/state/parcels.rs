@@ -49,7 +49,7 @@ impl ParcelIndex {
 
 impl State {
     /// Whether this region's feature level has parcels.
-    pub fn has_parcels(&self) -> bool {
+    pub(crate) fn has_parcels(&self) -> bool {
         self.has_level(PARCELS_LEVEL)
     }
 

@@ -6,7 +6,6 @@ use super::harness::network::NetworkQuality;
 use super::harness::region::SimRegion;
 use super::harness::world::World;
 use super::seeds;
-use kms_domain::feature_level::ACCOUNT_FAILBACK_LEVEL;
 
 /// The lengths of a run, in steps. Some are short, because further steps can repair a stuck state and hide
 /// the bug.
@@ -85,12 +84,10 @@ pub(super) fn run(seed: u64, levels: Levels) -> World {
         world.assert_converged();
     }
 
-    // A successor at the floor does not remember the former home, and the council of a split brain is not modelled.
+    // The council of a split brain is not modelled.
     if !world.allows_split_brain {
         world.give_back_all_accounts();
-        if levels.first >= ACCOUNT_FAILBACK_LEVEL {
-            world.assert_accounts_are_at_first_home();
-        }
+        world.assert_accounts_are_at_first_home();
     }
     world.assert_logs_replay();
     world

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kms_domain::feature_level::GENERATIONS_LEVEL;
 use kms_storage::StoreId;
 use tokio::time::Instant;
 
@@ -117,11 +116,6 @@ impl Node {
                 disk.store_id
             )));
         }
-        if generation > 0 && !self.reuses_node_ids() {
-            return Err(MembershipError::Refused(
-                "a node id can be reused only once the region's upgrade is complete".to_owned(),
-            ));
-        }
 
         // Every restore needs a generation above all earlier ones, so none may use up the numbers.
         let members = membership.nodes().map(|(_, member)| member.generation);
@@ -158,14 +152,6 @@ impl Node {
         self.verify_address_from_members(node_id, &member, membership)
             .await?;
         Ok(Member { removed, ..member })
-    }
-
-    /// Whether every member can tell the generations of a node id apart.
-    pub fn reuses_node_ids(&self) -> bool {
-        let view = self.view();
-        view.state
-            .region()
-            .is_some_and(|region| region.feature_level >= GENERATIONS_LEVEL)
     }
 
     /// Checks that a member that is added again has the same store and address.

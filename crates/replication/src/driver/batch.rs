@@ -14,7 +14,7 @@ use kms_raft::encode_sealed_shipment;
 
 use super::schedule::{RecordResult, Version};
 use crate::ReplicationError;
-use crate::frame::{Route, SIGNED_BATCHES_LEVEL, append_unsigned};
+use crate::frame::{Route, append_unsigned};
 use crate::key_ring::KeyRing;
 use crate::reseal::HpkeReseal;
 
@@ -128,15 +128,14 @@ impl Shipped {
     }
 }
 
-/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. They have only the fields
-/// that a peer at `level` can read. Blocks for about 0.1 ms per key material.
+/// Builds and signs shipments for `records` until the request has at least `bytes` bytes. Blocks for about
+/// 0.1 ms per key material.
 ///
 /// # Errors
 /// If the region's signing key is unavailable, which affects all records.
 pub(crate) fn build_batch(
     state: &State,
     peer: &PeerRegion,
-    level: u32,
     records: Vec<RecordId>,
     key_ring: &dyn KeyRing,
     bytes: usize,
@@ -150,7 +149,6 @@ pub(crate) fn build_batch(
         .map_err(|error| ReplicationError::KeyRing(error.to_string()))?;
     let route = Route::between(region, peer);
     let reseal = HpkeReseal::new(state, key_ring).at(now);
-    let signs_once = level >= SIGNED_BATCHES_LEVEL;
     let unsigned = |error: CryptoError| ReplicationError::KeyRing(error.to_string());
 
     let mut shipments = Vec::new();
@@ -166,15 +164,8 @@ pub(crate) fn build_batch(
         }
 
         match ship_record(state, peer, &record, &reseal) {
-            Ok(Some(mut shipment)) => {
-                shipment.fit_level(level);
-                let encoded = encode_sealed_shipment(&shipment);
-                let appended = if signs_once {
-                    append_unsigned(&mut shipments, &encoded)
-                } else {
-                    route.append_signed(&mut shipments, &encoded, &signing_key)
-                };
-                appended.map_err(unsigned)?;
+            Ok(Some(shipment)) => {
+                append_unsigned(&mut shipments, &encode_sealed_shipment(&shipment)).map_err(unsigned)?;
                 shipped.push(Shipped::of(&shipment, peer));
             }
             Ok(None) => results.push((record, RecordResult::Stuck(None))),
@@ -182,13 +173,8 @@ pub(crate) fn build_batch(
         }
     }
 
-    let request = if signs_once {
-        route.signed_request(shipments, &signing_key).map_err(unsigned)?
-    } else {
-        route.request(shipments)
-    };
     Ok(Batch {
-        request,
+        request: route.signed_request(shipments, &signing_key).map_err(unsigned)?,
         shipped,
         results,
         left_over: records.collect(),

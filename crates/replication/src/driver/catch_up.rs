@@ -339,8 +339,6 @@ async fn poll_endpoint(
 
         let response = match reply {
             Ok(response) => response.into_inner(),
-            // Release 0.1.0 has no heartbeats.
-            Err(status) if status.code() == Code::Unimplemented => return Some(Answer::Incomplete),
             // Transport errors have a source. Without one, the node is up but busy or electing a leader.
             Err(status)
                 if status.source().is_none()

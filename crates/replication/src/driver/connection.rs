@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use super::Shared;
-use super::peer_levels::served_level;
+use super::peer_levels::check_served;
 use crate::ReplicationError;
 use crate::dial::DialRegion;
 use crate::limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
@@ -104,7 +104,7 @@ where
     for endpoint in shared.endpoints_of(peer) {
         let attempt = async {
             let client = client(peer, &endpoint, shared.dial.as_ref())?;
-            served_level(shared, peer, &client, shared.limits.heartbeat_timeout).await?;
+            check_served(shared, peer, &client, shared.limits.heartbeat_timeout).await?;
             call(client).await
         };
         match attempt.await {

@@ -47,7 +47,7 @@ pub struct PeerHeartbeat {
     pub is_too_old: bool,
     /// The feature level in the last valid response.
     pub feature_level: Option<u32>,
-    /// The last valid response. `None` if there was none, or if the region runs release 0.1.0.
+    /// The last valid response. `None` if there was none.
     pub response: Option<HeartbeatResponse>,
 }
 
@@ -212,8 +212,6 @@ struct HeartbeatTask {
     shared: Arc<Shared>,
     region: RegionName,
     connections: Connections,
-    /// Searches for an upgraded node while `connections` leads to one without heartbeats.
-    alternatives: Connections,
     known: Contact,
     log_position: PeerLogPosition,
     /// The cursor for the next page of the region's disables.
@@ -241,7 +239,6 @@ impl HeartbeatTask {
             shared,
             region,
             connections: Connections::default(),
-            alternatives: Connections::default(),
             known,
             disables: disables::Cursor::default(),
         }
@@ -290,10 +287,10 @@ impl HeartbeatTask {
         let response = self.send_heartbeat(peer, own).await;
 
         // Evidence that this region must be fenced counts even if the peer is too old.
-        if let Ok(Some(response)) = &response {
+        if let Ok(response) = &response {
             dismissal::follow(&self.shared, &peer.name, response).await;
         }
-        if let Ok(Some(response)) = &response
+        if let Ok(response) = &response
             && leads
             && response.dismissal.is_none()
             && !response.replaced_by.is_empty()
@@ -305,7 +302,7 @@ impl HeartbeatTask {
             }
         }
 
-        let received = response.as_ref().ok().cloned().flatten();
+        let received = response.as_ref().ok().cloned();
         self.record_outcome(own, peer, response, leads).await;
 
         if let Some(response) = received
@@ -324,12 +321,12 @@ impl HeartbeatTask {
             .await;
     }
 
-    /// Sends one heartbeat. Returns `None` if the region runs release 0.1.0.
+    /// Sends one heartbeat. After a failure, the next one goes to another of the region's nodes.
     async fn send_heartbeat(
         &mut self,
         peer: &PeerRegion,
         own: &Region,
-    ) -> Result<Option<pb::GreetResponse>, ReplicationError> {
+    ) -> Result<pb::GreetResponse, ReplicationError> {
         let known = self.log_position.of(peer);
         let request = pb::GreetRequest {
             incarnation: own.incarnation.0.to_vec(),
@@ -339,43 +336,19 @@ impl HeartbeatTask {
             ..self.disables.request(&self.shared.region.state(), &peer.name)
         };
         let client = self.connections.connect(peer, &self.shared)?.client.clone();
-        let response = send_heartbeat(client, request.clone(), self.shared.limits.heartbeat_timeout).await;
+        let response = send_heartbeat(peer, client, request, self.shared.limits.heartbeat_timeout).await;
         match response {
             Ok(_) => self.connections.succeeded(),
             Err(_) => self.connections.discard(),
         }
-
-        match response? {
-            Some(response) => Ok(Some(response)),
-            None => Ok(self.try_another_node(peer, request).await),
-        }
-    }
-
-    /// Sends the heartbeat to the next of the region's nodes, and stays with that node if it responds. A node of
-    /// release 0.1.0 needs no quorum to reject a heartbeat, so it may be a leftover in a region that was upgraded.
-    async fn try_another_node(
-        &mut self,
-        peer: &PeerRegion,
-        request: pb::GreetRequest,
-    ) -> Option<pb::GreetResponse> {
-        let client = self.alternatives.connect(peer, &self.shared).ok()?.client.clone();
-        match send_heartbeat(client, request, self.shared.limits.heartbeat_timeout).await {
-            Ok(Some(response)) => {
-                self.connections = std::mem::take(&mut self.alternatives);
-                Some(response)
-            }
-            _ => {
-                self.alternatives.discard();
-                None
-            }
-        }
+        response
     }
 
     async fn record_outcome(
         &mut self,
         own: &Region,
         peer: &PeerRegion,
-        response: Result<Option<pb::GreetResponse>, ReplicationError>,
+        response: Result<pb::GreetResponse, ReplicationError>,
         leads: bool,
     ) {
         let now = (self.shared.clock)();
@@ -391,7 +364,12 @@ impl HeartbeatTask {
         }
 
         match response {
-            Ok(response) => self.record_response(own, peer, response, now).await,
+            Ok(response) => self.record_response(own, peer, &response, now).await,
+            // A program that reports no level runs, and is otherwise like any other that is too old.
+            Err(ReplicationError::TooOld { level, .. }) => {
+                self.known.problem = None;
+                self.record_contact(peer, Some(level), now);
+            }
             Err(error) => self.record_failure(&error, leads),
         }
 
@@ -414,46 +392,49 @@ impl HeartbeatTask {
         }
     }
 
-    /// Records that the peer has responded. Keeps the response unless it shows a rollback or another incarnation.
+    /// Keeps the response unless it shows a rollback or another incarnation.
     async fn record_response(
         &mut self,
         own: &Region,
         peer: &PeerRegion,
-        response: Option<pb::GreetResponse>,
+        response: &pb::GreetResponse,
         now: Timestamp,
     ) {
-        let silent_s = self.known.since.elapsed().as_secs();
-        self.known.since = Instant::now();
-        self.known.last_response_at = Some(now);
-
-        let problem = response
-            .as_ref()
-            .and_then(|response| problem_with(response, own, peer));
-        let rollback = match &response {
-            Some(response) if problem.is_none() => self
-                .log_position
+        let problem = problem_with(response, own, peer);
+        let rollback = if problem.is_none() {
+            self.log_position
                 .validate_and_update(self.shared.region.as_ref(), peer, response)
                 .await
-                .err(),
-            _ => None,
+                .err()
+        } else {
+            None
         };
         self.known.rolled_back_incarnation = rollback.as_ref().map(|_| peer.incarnation);
         self.known.problem = problem.or(rollback);
+        if self.known.problem.is_none() {
+            self.known.response = Some(decode_response(response, now));
+        }
 
-        if let (Some(witness), Some(response)) = (&self.shared.witness, &response)
+        if let Some(witness) = &self.shared.witness
             && !response.trail_heads.is_empty()
         {
             witness.record_trail_heads(&peer.name, &response.trail_heads);
         }
+        self.record_contact(peer, level_in(response), now);
+    }
 
-        let level = level_in(response.as_ref());
+    /// Records that the peer runs at `level`. If that is too old, it becomes the peer's problem, unless there is another.
+    fn record_contact(&mut self, peer: &PeerRegion, level: Option<u32>, now: Timestamp) {
+        let silent_s = self.known.since.elapsed().as_secs();
+        self.known.since = Instant::now();
+        self.known.last_response_at = Some(now);
+
         if let Some(level) = level {
             self.shared.levels.record(peer, level);
         }
         let was_too_old = std::mem::take(&mut self.known.is_too_old);
         if self.known.problem.is_none() {
             self.known.feature_level = level;
-            self.known.response = response.map(|response| decode_response(&response, now));
             self.known.problem = level
                 .and_then(|level| too_old(peer, level))
                 .map(|error| error.to_string());
@@ -498,7 +479,7 @@ fn decode_response(response: &pb::GreetResponse, now: Timestamp) -> HeartbeatRes
 }
 
 /// Returns a message for operators if either region has not pinned the current incarnation of the other.
-pub(crate) fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
+pub(super) fn problem_with(response: &pb::GreetResponse, own: &Region, peer: &PeerRegion) -> Option<String> {
     if response.dismissal.is_some() && response.caller_incarnation != own.incarnation.0 {
         return Some(format!(
             "{} has dismissed this region from the council and unpaired it: stop this region's nodes",

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::model::parcels::SetRecipients;
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::RegionName;
@@ -66,7 +65,7 @@ async fn update_recipients(shared: &Shared, state: &State) {
 
     let sites: Vec<RegionName> = state
         .sites()
-        .filter(|peer| was_recipient(peer) || shared.levels.of(peer) >= Some(PARCELS_LEVEL))
+        .filter(|peer| was_recipient(peer) || shared.levels.is_served(peer))
         .map(|peer| peer.name.clone())
         .collect();
 
@@ -94,10 +93,9 @@ fn holders<'a>(
     state: &'a State,
     site: &'a RegionName,
 ) -> impl Iterator<Item = &'a Arc<PeerRegion>> {
-    state.other_members().filter(move |peer| {
-        let is_too_old = shared.levels.of(peer).is_some_and(|level| level < PARCELS_LEVEL);
-        peer.name != *site && !is_too_old && shared.may_reach(&peer.name)
-    })
+    state
+        .other_members()
+        .filter(move |peer| peer.name != *site && shared.may_reach(&peer.name))
 }
 
 impl Handle {

@@ -22,8 +22,8 @@ use super::{Handle, Shared};
 use crate::ReplicationError;
 use crate::limits::HEARTBEAT_RESPONSE_BYTES_MAX;
 
-/// The level of a region with a node of release 0.1.0, which has no heartbeats.
-const LEVEL_WITHOUT_HEARTBEATS: u32 = 1;
+/// The level of a program that reports none, because it has no heartbeats.
+const UNREPORTED_LEVEL: u32 = 1;
 
 /// How long a caller's requests are not delayed again after its region has not reported its level in time.
 const INQUIRY_PAUSE: Duration = Duration::from_secs(5);
@@ -43,6 +43,11 @@ impl PeerLevels {
         (incarnation == peer.incarnation).then_some(level)
     }
 
+    /// Whether the peer has reported a level that this release serves.
+    pub(super) fn is_served(&self, peer: &PeerRegion) -> bool {
+        self.of(peer).is_some_and(|level| !is_below_floor(level))
+    }
+
     pub(super) fn record(&self, peer: &PeerRegion, level: u32) {
         self.lock().insert(peer.name.clone(), (peer.incarnation, level));
     }
@@ -52,12 +57,13 @@ impl PeerLevels {
     }
 }
 
-/// Sends a heartbeat. Returns `None` if the node runs release 0.1.0.
+/// Sends a heartbeat. Fails with [`ReplicationError::TooOld`] if the node runs, but does not know the call.
 pub(super) async fn send_heartbeat(
+    peer: &PeerRegion,
     client: Client,
     request: pb::GreetRequest,
     timeout: Duration,
-) -> Result<Option<pb::GreetResponse>, ReplicationError> {
+) -> Result<pb::GreetResponse, ReplicationError> {
     let mut client = client.max_decoding_message_size(HEARTBEAT_RESPONSE_BYTES_MAX);
     let call = async {
         match client.greet(request).await {
@@ -65,15 +71,17 @@ pub(super) async fn send_heartbeat(
             result => result.map(|response| response.map(Some)),
         }
     };
-    call_with_timeout(timeout, call).await
+
+    let response = call_with_timeout(timeout, call).await?;
+    response.ok_or_else(|| ReplicationError::TooOld {
+        region: peer.name.clone(),
+        level: UNREPORTED_LEVEL,
+    })
 }
 
-/// Returns the level in a result of [`send_heartbeat`]. A bare notice of dismissal has none.
-pub(super) fn level_in(response: Option<&pb::GreetResponse>) -> Option<u32> {
-    match response {
-        Some(response) => Some(response.feature_level).filter(|level| *level > 0),
-        None => Some(LEVEL_WITHOUT_HEARTBEATS),
-    }
+/// Returns the level in a response. A bare notice of dismissal has none.
+pub(super) fn level_in(response: &pb::GreetResponse) -> Option<u32> {
+    Some(response.feature_level).filter(|level| *level > 0)
 }
 
 /// Returns the error for a peer at `level`, if that is below the floor.
@@ -84,19 +92,19 @@ pub(super) fn too_old(peer: &PeerRegion, level: u32) -> Option<ReplicationError>
     })
 }
 
-/// Returns the peer's level, and fails unless this release serves it. If the level is unknown, asks the node behind
+/// Fails unless this release serves the peer's level. If the level is unknown, asks the node behind
 /// `client` for it. Every call other than a heartbeat must pass this check.
-pub(crate) async fn served_level(
+pub(crate) async fn check_served(
     shared: &Shared,
     peer: &PeerRegion,
     client: &Client,
     timeout: Duration,
-) -> Result<u32, ReplicationError> {
+) -> Result<(), ReplicationError> {
     let level = match shared.levels.of(peer) {
         Some(level) => level,
         None => Box::pin(inquire(shared, peer, client.clone(), timeout)).await?,
     };
-    too_old(peer, level).map_or(Ok(level), Err)
+    too_old(peer, level).map_or(Ok(()), Err)
 }
 
 async fn inquire(
@@ -109,8 +117,8 @@ async fn inquire(
         incarnation: shared.own_region()?.incarnation.0.to_vec(),
         ..Default::default()
     };
-    let response = send_heartbeat(client, request, timeout).await?;
-    let level = level_in(response.as_ref())
+    let response = send_heartbeat(peer, client, request, timeout).await?;
+    let level = level_in(&response)
         .ok_or_else(|| ReplicationError::Refused("it has dismissed and unpaired this region".to_owned()))?;
 
     // A regular heartbeat may have brought a newer report meanwhile.
@@ -129,7 +137,7 @@ impl Handle {
     /// Asks a calling region for its level, if that is unknown. Requests do not state it.
     ///
     /// The level stays unknown if the link works in only one direction. The caller is then served, because its
-    /// shipments may be revocations, and the state machine accepts the records of every release.
+    /// shipments may be revocations. Those of a region below the floor lack the signature that this release requires.
     pub(crate) async fn learn_level_of_caller(&self, peer: &Arc<PeerRegion>) {
         let levels = &self.shared.levels;
         if levels.of(peer).is_some() {

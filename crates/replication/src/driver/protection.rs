@@ -2,10 +2,8 @@
 
 use super::council::propose;
 use super::{Shared, idle_scan_interval};
-use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::{PauseGrants, ProtectKeys};
-use kms_domain::model::rows::PeerRegion;
 use kms_domain::{Command, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +31,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
         }
 
         let may_convert = may_convert(&shared, &state);
-        let may_identify = is_upgraded(&shared, &state);
+        let may_identify = all_sites_are_served(&shared, &state);
         let inputs = Some((
             accounts,
             // The default applies to an account from the moment its record arrives.
@@ -75,8 +73,7 @@ pub(super) async fn maintain(shared: Arc<Shared>) {
     }
 }
 
-/// Resumes the replication of grants to each peer that has been upgraded. Release 0.6.0 paused it for older peers, and
-/// the state still records that.
+/// Resumes the replication of grants to each peer that responds at a served level. A stored state can have it paused.
 async fn resume_grants(shared: &Shared) {
     if !shared.region.leads() {
         return;
@@ -88,7 +85,7 @@ async fn resume_grants(shared: &Shared) {
         .filter(|peer| !state.shares_grants_with(&peer.name))
         .collect();
     for peer in paused {
-        if !responds(shared, peer) {
+        if !shared.responds(&peer.name) {
             continue;
         }
 
@@ -107,24 +104,16 @@ fn may_convert(shared: &Shared, state: &State) -> bool {
     state
         .peers()
         .filter(|peer| state.is_member(&peer.name) && !state.is_lost(&peer.name))
-        .all(|peer| responds(shared, peer))
+        .all(|peer| shared.responds(&peer.name))
 }
 
-/// Whether this site and all other members give deletions an id. An older deletion is shipped with its id only once,
-/// so that must wait until every copy, even a lost one, can answer with a cancellation.
-fn is_upgraded(shared: &Shared, state: &State) -> bool {
-    let peers = state.sites().filter(|peer| state.is_member(&peer.name));
-    let own = state.region().map(|own| own.feature_level);
-    let mut levels = peers.map(|peer| shared.levels.of(peer)).chain([own]);
-    levels.all(|level| level >= Some(CANCELLATIONS_LEVEL))
-}
-
-/// Whether the peer has answered the last heartbeat, at a served level.
-fn responds(shared: &Shared, peer: &PeerRegion) -> bool {
-    shared
-        .heartbeats
-        .of(&peer.name)
-        .is_some_and(|last| last.problem.is_none())
+/// Whether every other site in the council has reported a served level. A stored deletion without an id is shipped with
+/// one only once, so that must wait until every copy, even a lost one, can answer with a cancellation.
+fn all_sites_are_served(shared: &Shared, state: &State) -> bool {
+    state
+        .sites()
+        .filter(|peer| state.is_member(&peer.name))
+        .all(|peer| shared.levels.is_served(peer))
 }
 
 /// Grants do not count, because they are shipped last and may be waiting for this task.

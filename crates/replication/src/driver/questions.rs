@@ -14,7 +14,6 @@ use super::connection::call_promptly;
 use crate::ReplicationError;
 use crate::access::{Condition, Topic};
 use crate::frame::{Route, Routed};
-use crate::heartbeat_questions::{self, InHeartbeat};
 use crate::limits::{FORWARDED_RESPONSE_BYTES_MAX, RESPONSE_BYTES_MAX};
 
 pub(crate) type Client = ReplicationInternalClient<Channel>;
@@ -52,26 +51,19 @@ questions! {
 }
 
 /// Addresses a question to `peer`, and tries its nodes until one answers. `timeout` applies to all attempts together.
-pub(super) async fn ask<Q: InHeartbeat>(
+pub(super) async fn ask<Q: Question>(
     shared: &Shared,
     peer: &PeerRegion,
     question: Q,
     timeout: Duration,
 ) -> Result<Q::Answer, ReplicationError> {
-    let own = &shared.own_region()?;
-    let question = &Route::between(own, peer).address(question);
-    let uses_heartbeat = heartbeat_questions::is_needed_at(shared.levels.of(peer));
+    let question = &Route::between(&*shared.own_region()?, peer).address(question);
 
     let answer = Box::pin(call_promptly(shared, peer, timeout, |client| async move {
         let client = client.max_decoding_message_size(Q::ANSWER_BYTES_MAX);
-        let outcome = if uses_heartbeat {
-            heartbeat_questions::ask(client, own, peer, question.clone()).await
-        } else {
-            question.clone().send(client).await
-        };
 
         // The region's other nodes would refuse too, so a refusal ends the attempts.
-        let answer = match outcome {
+        let answer = match question.clone().send(client).await {
             Ok(answer) => Ok(answer),
             Err(status) => match status.code() {
                 Code::Aborted => Err(ReplicationError::Fenced),

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use super::Shared;
 use super::batch::{Batch, Shipped, build_batch};
 use super::connection::call_with_timeout;
-use super::peer_levels::served_level;
+use super::peer_levels::check_served;
 use super::schedule::RecordResult;
 use crate::ReplicationError;
 use crate::peer_metrics::PeerMetrics;
@@ -58,10 +58,9 @@ pub(crate) async fn send_batch(
         connection,
     };
 
-    let level = match served_level(&shared, &peer, &client, shared.limits.call_timeout).await {
-        Ok(level) => level,
-        Err(error) => return failed(error),
-    };
+    if let Err(error) = check_served(&shared, &peer, &client, shared.limits.call_timeout).await {
+        return failed(error);
+    }
 
     let building = {
         let shared = Arc::clone(&shared);
@@ -71,7 +70,6 @@ pub(crate) async fn send_batch(
             build_batch(
                 &state,
                 &peer,
-                level,
                 records,
                 shared.key_ring.as_ref(),
                 batch_bytes,

@@ -91,7 +91,7 @@ impl Call {
         Ok(responses)
     }
 
-    /// Verifies, decodes and evaluates every shipment. One shipment's failure does not affect the others.
+    /// Verifies the request, and decodes and evaluates every shipment. One shipment's failure does not affect the others.
     #[allow(clippy::type_complexity)]
     fn open_batch(
         &self,
@@ -100,8 +100,8 @@ impl Call {
     ) -> Result<Vec<Result<(SealedShipment, Evaluation), ReplicationError>>, ReplicationError> {
         let key = RegionVerifyingKey::from_bytes(self.peer.signing_public);
         let signed = self.route.verified_shipments(request, &key)?;
-        let open = |verified: Result<&[u8], ReplicationError>| {
-            let shipment = decode(verified?)?;
+        let open = |verified: &[u8]| {
+            let shipment = decode(verified)?;
             let evaluation = self.evaluate(state, &shipment);
             Ok((shipment, evaluation))
         };

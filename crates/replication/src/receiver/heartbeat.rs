@@ -16,7 +16,7 @@ use crate::recovery::dismissal;
 use crate::recovery::rollback_detection::{
     LogPosition, knows_of_own_rollback, record_rollback_report, rollback_reporter,
 };
-use crate::{ReplicationError, endpoints, heartbeat_questions};
+use crate::{ReplicationError, endpoints};
 
 impl Receiver {
     /// Builds the response from a linearizable read, so only a region with a quorum responds.
@@ -25,9 +25,15 @@ impl Receiver {
         request: &Request<pb::GreetRequest>,
     ) -> Result<pb::GreetResponse, Status> {
         let message = request.get_ref();
-        let question = heartbeat_questions::topic_of(message);
-        let _permit = self.permit_for(question.unwrap_or(Topic::Heartbeat))?;
+        let _permit = self.permit_for(Topic::Heartbeat)?;
         let identity = Self::identity(request)?;
+
+        // This serves the previous release, which would take a response without the answer for a "no" or an empty list.
+        if message.question.is_some() {
+            return Err(Status::unavailable(
+                "this release answers no question in a heartbeat: repeat the call",
+            ));
+        }
 
         // Fail before the caller times out, so that it can report the lack of a quorum.
         let deadline = Instant::now() + self.limits.heartbeat_timeout / 2;
@@ -79,16 +85,11 @@ impl Receiver {
                 blocks_checksum: state.blocks_checksum(),
                 aliases_checksum: state.aliases_checksum(None),
                 disables: linked_page(&state, &peer.name, message),
-                ..Default::default()
             });
         }
-        if serves(Topic::KmipState) && question.is_none() {
+        if serves(Topic::KmipState) {
             response.kmip_coverage = encode_own(region, Some(state.kmip_coverage(index_before)), None);
             response.kmip_disables = kmip_page(&state, &peer.name, message);
-        }
-
-        if let Some(topic) = question {
-            heartbeat_questions::answer(self, &caller, topic, message, &mut response).await?;
         }
         Ok(response)
     }

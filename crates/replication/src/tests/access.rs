@@ -15,7 +15,6 @@ use super::fixture::{TestDial, TestRegion, identity_of, key_name, material_id};
 use super::heartbeats::{start_with_partners, wait_for_heartbeat};
 use crate::access::Condition;
 use crate::frame::Routed;
-use crate::heartbeat_questions::InHeartbeat;
 use crate::key_name::encode_key_name;
 use crate::{CallingRegion, Handle, Receiver, ReceiverOptions};
 
@@ -140,12 +139,6 @@ impl World {
             .is_ok_and(|response| part(&response))
     }
 
-    async fn answers_in_heartbeat<Q: InHeartbeat>(&self, question: Q) -> bool {
-        let mut request = pb::GreetRequest::default();
-        question.put_into(&mut request);
-        is_admitted(self.heartbeat(request).await.and_then(Q::answer_in))
-    }
-
     async fn answers_council(&self, question: Question) -> bool {
         let request = self.request(pb::CouncilRequest {
             question: Some(question),
@@ -186,15 +179,10 @@ impl World {
             "`ReserveKmipChange`" => vec![is_admitted(receiver.reserve_kmip_change(self.empty()).await)],
             "`ReportLastUses`" => vec![is_admitted(receiver.report_last_uses(self.empty()).await)],
             "`SearchAudit`" => vec![is_admitted(receiver.search_audit(self.empty()).await)],
-            "`FetchRevocationLists`" => vec![
-                is_admitted(receiver.fetch_revocation_lists(self.empty()).await),
-                self.answers_in_heartbeat(pb::FetchRevocationListsRequest::default())
-                    .await,
-            ],
-            "`ListAliases`" => vec![
-                is_admitted(receiver.list_aliases(self.empty()).await),
-                self.answers_in_heartbeat(pb::ListAliasesRequest::default()).await,
-            ],
+            "`FetchRevocationLists`" => {
+                vec![is_admitted(receiver.fetch_revocation_lists(self.empty()).await)]
+            }
+            "`ListAliases`" => vec![is_admitted(receiver.list_aliases(self.empty()).await)],
             "`ListKeyRecords`, `FindKeyUses`" => vec![
                 is_admitted(receiver.list_key_records(self.empty()).await),
                 is_admitted(receiver.find_key_uses(self.empty()).await),
@@ -204,10 +192,9 @@ impl World {
                     keys: vec![key],
                     ..Default::default()
                 };
-                vec![
-                    is_admitted(receiver.find_known_keys(self.request(question.clone())).await),
-                    self.answers_in_heartbeat(question).await,
-                ]
+                vec![is_admitted(
+                    receiver.find_known_keys(self.request(question)).await,
+                )]
             }
             "`CheckMaterial`" => {
                 let question = pb::CheckMaterialRequest {
@@ -215,20 +202,14 @@ impl World {
                     material_id: material_id(1).0.to_vec(),
                     ..Default::default()
                 };
-                vec![
-                    is_admitted(receiver.check_material(self.request(question.clone())).await),
-                    self.answers_in_heartbeat(question).await,
-                ]
+                vec![is_admitted(receiver.check_material(self.request(question)).await)]
             }
             "`SearchKmip`" => {
                 let question = pb::SearchKmipRequest {
                     search: Some(pb::KmipSearch::default()),
                     ..Default::default()
                 };
-                vec![
-                    is_admitted(receiver.search_kmip(self.request(question.clone())).await),
-                    self.answers_in_heartbeat(question).await,
-                ]
+                vec![is_admitted(receiver.search_kmip(self.request(question)).await)]
             }
             unknown => panic!("no request for {unknown}"),
         }

@@ -87,7 +87,7 @@ fn one_signature_covers_a_whole_request_and_its_route() {
     let request = route.signed_request(batch, &source.keys.signing).unwrap();
     assert_eq!(
         route.verified_shipments(&request, &signer),
-        Ok(vec![Ok(b"one".as_slice()), Ok(b"two")])
+        Ok(vec![b"one".as_slice(), b"two"])
     );
 
     let refused = Err(ReplicationError::Signature);

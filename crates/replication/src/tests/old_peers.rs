@@ -74,7 +74,8 @@ impl Pair {
             driver: Some(handle.clone()),
             ..self.here.receiver_options()
         });
-        let mut request = Request::new(self.peer.route_to(&self.here).request(Vec::new()));
+        let route = self.peer.route_to(&self.here);
+        let mut request = Request::new(route.signed_request(Vec::new(), &self.peer.keys.signing).unwrap());
         request.extensions_mut().insert(identity_of(&self.peer));
         receiver.ship(request).await.map(drop)
     }

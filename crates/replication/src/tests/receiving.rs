@@ -14,7 +14,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status};
 
 use super::fixture::{TestRegion, identity_of, key_name, region_name};
-use crate::frame::Route;
+use crate::frame::{Route, append_unsigned};
 use crate::reseal::HpkeReseal;
 use crate::{CallingRegion, LocalRegion, REQUEST_BYTES_MAX, REQUEST_SHIPMENTS_MAX, Receiver};
 
@@ -48,21 +48,15 @@ impl Pair {
         ship(&state, peer, &key_name(number), &reseal).unwrap().unwrap()
     }
 
-    /// Builds a batch in which the source region signs arbitrary bytes.
-    fn signed(&self, shipments: &[&[u8]]) -> Vec<u8> {
-        let mut batch = Vec::new();
-        for shipment in shipments {
-            self.route()
-                .append_signed(&mut batch, shipment, &self.source.keys.signing)
-                .unwrap();
-        }
-        batch
-    }
-
     fn batch(&self, numbers: &[u32]) -> Vec<u8> {
         let one =
-            |number: &u32| self.signed(&[&encode_sealed_shipment(&AnyShipment::Key(self.shipment(*number)))]);
+            |number: &u32| framed(&[&encode_sealed_shipment(&AnyShipment::Key(self.shipment(*number)))]);
         numbers.iter().flat_map(one).collect()
+    }
+
+    /// Builds a request that the source region has signed.
+    fn request(&self, route: &Route, batch: Vec<u8>) -> pb::ShipRequest {
+        route.signed_request(batch, &self.source.keys.signing).unwrap()
     }
 
     async fn offer(
@@ -80,12 +74,22 @@ impl Pair {
 
     async fn offer_batch(&self, batch: Vec<u8>) -> Result<Vec<pb::ShipmentResponse>, Status> {
         let identity = identity_of(&self.source);
-        self.offer(Some(identity), self.route().request(batch)).await
+        self.offer(Some(identity), self.request(&self.route(), batch))
+            .await
     }
 
     fn has(&self, number: u32) -> bool {
         self.destination.state().key(&key_name(number)).is_some()
     }
+}
+
+/// Builds a batch of arbitrary bytes.
+fn framed(shipments: &[&[u8]]) -> Vec<u8> {
+    let mut batch = Vec::new();
+    for shipment in shipments {
+        append_unsigned(&mut batch, shipment).unwrap();
+    }
+    batch
 }
 
 fn receipt(response: &pb::ShipmentResponse) -> Receipt {
@@ -141,7 +145,7 @@ async fn caller_without_a_pinned_identity_is_rejected() {
         (Some(other_ca), Code::PermissionDenied),
     ];
     for (identity, code) in refused {
-        let request = pair.route().request(pair.batch(&[1]));
+        let request = pair.request(&pair.route(), pair.batch(&[1]));
         assert_eq!(pair.offer(identity, request).await.unwrap_err().code(), code);
     }
     assert!(!pair.has(1));
@@ -156,7 +160,7 @@ async fn request_for_another_incarnation_or_region_is_rejected() {
     routes[2].cluster = "another".to_owned();
     routes[3].to.region = region_name("ap-southeast-1");
     for route in routes {
-        let request = route.request(pair.batch(&[1]));
+        let request = pair.request(&route, pair.batch(&[1]));
         let refused = pair.offer(Some(identity_of(&pair.source)), request).await;
         assert_eq!(refused.unwrap_err().code(), Code::FailedPrecondition);
     }
@@ -164,38 +168,44 @@ async fn request_for_another_incarnation_or_region_is_rejected() {
 }
 
 #[tokio::test]
-async fn corrupt_shipment_is_rejected_without_affecting_others() {
+async fn corrupt_request_is_rejected() {
     let pair = Pair::new();
-    let (first, second) = (pair.batch(&[1]), pair.batch(&[2]));
-    for byte in (4..first.len()).step_by(97) {
-        let mut changed = first.clone();
-        changed[byte] ^= 0x20;
-        changed.extend_from_slice(&second);
-        let responses = pair.offer_batch(changed).await.unwrap();
-        assert!(is_failure(&responses[0]), "{byte}");
-        assert_eq!(receipt(&responses[1]).key, key_name(2));
+    let request = pair.request(&pair.route(), pair.batch(&[1, 2]));
+    for byte in (4..request.shipments.len()).step_by(97) {
+        let mut changed = request.clone();
+        changed.shipments[byte] ^= 0x20;
+        let refused = pair.offer(Some(identity_of(&pair.source)), changed).await;
+        assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument, "{byte}");
     }
-    assert!(!pair.has(1) && pair.has(2));
+    assert!(!pair.has(1) && !pair.has(2));
 }
 
 #[tokio::test]
-async fn shipment_signed_by_another_region_is_rejected() {
+async fn request_signed_by_another_region_or_by_none_is_rejected() {
     let pair = Pair::new();
-    let shipment = encode_sealed_shipment(&AnyShipment::Key(pair.shipment(1)));
-    let mut batch = Vec::new();
-    pair.route()
-        .append_signed(&mut batch, &shipment, &pair.destination.keys.signing)
+    let foreign = pair
+        .route()
+        .signed_request(pair.batch(&[1]), &pair.destination.keys.signing)
         .unwrap();
-    let responses = pair.offer_batch(batch).await.unwrap();
-    assert!(is_failure(&responses[0]) && !pair.has(1));
+    let unsigned = pb::ShipRequest {
+        signature: Vec::new(),
+        ..foreign.clone()
+    };
+    for request in [foreign, unsigned] {
+        let refused = pair.offer(Some(identity_of(&pair.source)), request).await;
+        assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
+    }
+    assert!(!pair.has(1));
 }
 
 #[tokio::test]
-async fn signed_but_undecodable_shipment_is_rejected() {
+async fn undecodable_shipment_is_rejected_without_affecting_others() {
     let pair = Pair::new();
-    let batch = pair.signed(&[b"", b"\xff\xff\xff", &[0; 1000]]);
+    let batch = [framed(&[b"", b"\xff\xff\xff", &[0; 1000]]), pair.batch(&[2])].concat();
     let responses = pair.offer_batch(batch).await.unwrap();
-    assert!(responses.len() == 3 && responses.iter().all(is_failure));
+    assert!(responses.len() == 4 && responses[..3].iter().all(is_failure));
+    assert_eq!(receipt(&responses[3]).key, key_name(2));
+    assert!(pair.has(2));
 }
 
 #[tokio::test]
@@ -205,7 +215,7 @@ async fn material_encrypted_for_another_revision_is_refused() {
     if let ShipmentBody::Record { record, .. } = &mut shipment.body {
         record.stamp.shared_revision += 1;
     }
-    let batch = pair.signed(&[&encode_sealed_shipment(&AnyShipment::Key(shipment))]);
+    let batch = framed(&[&encode_sealed_shipment(&AnyShipment::Key(shipment))]);
     let responses = pair.offer_batch(batch).await.unwrap();
     let outcome = receipt(&responses[0]).outcome;
     assert!(matches!(outcome, AcceptOutcome::Refused { .. }), "{outcome:?}");
@@ -215,7 +225,7 @@ async fn material_encrypted_for_another_revision_is_refused() {
 #[tokio::test]
 async fn malformed_or_overfull_batch_is_rejected_as_a_whole() {
     let pair = Pair::new();
-    let overfull = pair.signed(&vec![b"".as_slice(); REQUEST_SHIPMENTS_MAX + 1]);
+    let overfull = framed(&vec![b"".as_slice(); REQUEST_SHIPMENTS_MAX + 1]);
     for batch in [vec![1, 2, 3], overfull] {
         let refused = pair.offer_batch(batch).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
@@ -228,9 +238,12 @@ async fn oversized_message_is_rejected_by_its_declared_length() {
     let address = pair.destination.serve(&pair.source).await;
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     let mut client = ReplicationInternalClient::new(endpoint.connect_lazy());
-    let request = pair.route().request(vec![0; REQUEST_BYTES_MAX + 1]);
+    let request = pair.request(&pair.route(), vec![0; REQUEST_BYTES_MAX + 1]);
     let refused = client.ship(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange);
-    let responses = client.ship(pair.route().request(pair.batch(&[1]))).await.unwrap();
+    let responses = client
+        .ship(pair.request(&pair.route(), pair.batch(&[1])))
+        .await
+        .unwrap();
     assert_eq!(receipt(&responses.into_inner().responses[0]).key, key_name(1));
 }

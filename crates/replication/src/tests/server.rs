@@ -34,7 +34,7 @@ impl TestServer {
         Self::listen(options, caller, false).await
     }
 
-    /// Starts a node that does not implement heartbeats, like one of release 0.1.0.
+    /// Starts a node that does not implement heartbeats, and so reports no level.
     pub(super) async fn start_without_heartbeats(options: ReceiverOptions, caller: &TestRegion) -> Self {
         Self::listen(options, caller, true).await
     }

@@ -409,15 +409,7 @@ fn only_an_active_access_key_waits_for_its_user() {
     let (id, peer) = (access_key_id(1), source.pinned(&destination));
     let shipped = || {
         let records = vec![IdentityId::AccessKey(id).into()];
-        let batch = build_batch(
-            &source.state(),
-            &peer,
-            kms_domain::feature_level::FEATURE_LEVEL,
-            records,
-            &source.keys,
-            1 << 20,
-            clock()(),
-        );
+        let batch = build_batch(&source.state(), &peer, records, &source.keys, 1 << 20, clock()());
         batch.unwrap().shipped.len()
     };
     assert_eq!(shipped(), 0);

@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 use kms_authz::{Action, Caller, Session};
 use kms_domain::State;
-use kms_domain::feature_level::WIDE_SEARCH_LEVEL;
 use kms_domain::model::identity::IdentityId;
 use kms_domain::vocabulary::{AccountId, IamKind};
 use kms_trail::{Identity, SessionAttributes, SessionContext, SessionIssuer, WebIdFederationData};
@@ -24,9 +23,6 @@ pub(super) fn identity_of<'a>(
         user_name: Some(name.into()),
         ..Identity::default()
     };
-    let records_origins = state
-        .region()
-        .is_some_and(|region| region.feature_level >= WIDE_SEARCH_LEVEL);
 
     match caller {
         Caller::Administrator(_) => plain,
@@ -50,8 +46,7 @@ pub(super) fn identity_of<'a>(
                 .map(|user| user.to_string().into()),
             access_key_id: Some(id.as_str().into()),
             // This tells a search that the records of the new session will name their origin too.
-            origin_access_key_id: (records_origins && matches!(action, Action::Sts(_)))
-                .then(|| id.as_str().into()),
+            origin_access_key_id: matches!(action, Action::Sts(_)).then(|| id.as_str().into()),
             ..plain
         },
         Caller::Session(session) => {
@@ -66,8 +61,8 @@ pub(super) fn identity_of<'a>(
                 }),
                 access_key_id: Some(session.id.as_str().into()),
                 origin_access_key_id: session.inherited.origins.iter().find_map(|origin| match origin {
-                    IdentityId::AccessKey(id) if records_origins => Some(id.as_str().into()),
-                    IdentityId::AccessKey(_) | IdentityId::Account(_) | IdentityId::IamResource(_) => None,
+                    IdentityId::AccessKey(id) => Some(id.as_str().into()),
+                    IdentityId::Account(_) | IdentityId::IamResource(_) => None,
                 }),
                 invoked_by: session
                     .via

@@ -11,7 +11,6 @@ use super::store::StoredFile;
 use super::{Backups, StoreError};
 use crate::leader::propose_at;
 use futures_util::future::BoxFuture;
-use kms_domain::feature_level::DECIDED_REVOCATIONS_LEVEL;
 use kms_domain::model::command::RecordRestoredCopy;
 use kms_domain::model::rows::Region;
 use kms_domain::vocabulary::{Incarnation, Timestamp};
@@ -127,7 +126,7 @@ impl Backups {
         let Some(marker) = self.store.marker().await? else {
             return Err(StoreError::Other("the store has no marker".to_owned()));
         };
-        if marker.owner != region.incarnation && region.feature_level >= DECIDED_REVOCATIONS_LEVEL {
+        if marker.owner != region.incarnation {
             let restored_at = self.store.restored_from(marker.owner, region.incarnation).await?;
             let is_replaced = restored_at.is_some_and(|time| downtime.was_replaced_at(time));
             if is_replaced && may_judge_copy {
@@ -158,8 +157,7 @@ impl Backups {
         region: &Region,
         copy: Incarnation,
     ) -> Result<bool, StoreError> {
-        let downtime = lock(&self.memory).region_downtime;
-        let Some(downtime) = downtime.filter(|_| region.feature_level >= DECIDED_REVOCATIONS_LEVEL) else {
+        let Some(downtime) = lock(&self.memory).region_downtime else {
             return Ok(false);
         };
 

@@ -283,7 +283,7 @@ async fn operator_suspends_both_steps_and_may_race_them() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn rolling_upgrade_and_an_old_witness_cause_no_failover() -> anyhow::Result<()> {
+async fn rolling_upgrade_causes_no_failover_and_an_old_witness_allows_one() -> anyhow::Result<()> {
     let Some(packed) = released_binary(PREVIOUS) else {
         return Ok(());
     };
@@ -310,16 +310,10 @@ async fn rolling_upgrade_and_an_old_witness_cause_no_failover() -> anyhow::Resul
             scene.site.restart(id).await?;
         }
         raise_level(&scene.site, US).await?;
-        scene
-            .answers("not automatic, because ap-southeast-1 needs an upgrade")
-            .await?;
-
-        scene.site.signal(&[1, 2, 3], Signal::SIGKILL)?;
-        scene.answers("blocked, because ap-southeast-1").await?;
+        scene.answers("automatic after").await?;
         scene.passes_no_resolution(2 * LONGER_DELAY_S).await?;
 
-        scene.site.restart_peer(AP).await?;
-        raise_level(&scene.site, AP).await?;
+        scene.site.signal(&[1, 2, 3], Signal::SIGKILL)?;
         scene.answers("done automatically").await?;
         scene.site.passed();
         Ok(())

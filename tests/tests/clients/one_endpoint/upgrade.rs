@@ -5,6 +5,7 @@ use super::maintenance::without_failures;
 use super::site::{Layout, Site};
 use super::{Fault, isolated_with_tools};
 use kms_harness::releases::{PREVIOUS, released_binary, unpack};
+use nix::sys::signal::Signal;
 use serde_json::json;
 use std::path::Path;
 
@@ -73,6 +74,51 @@ async fn run(packed: &Path) -> anyhow::Result<()> {
     .await?;
     let described = caller.succeeds(&on_key("describe_key", &key)).await?;
     assert_eq!(described["KeyMetadata"]["Description"], "upgraded");
+    site.passed();
+    Ok(())
+}
+
+/// This release's `kmsctl` must read from the previous release's nodes that a step is due, and be able to take it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recover_fails_over_and_back_among_nodes_of_the_previous_release() -> anyhow::Result<()> {
+    let Some(packed) = released_binary(PREVIOUS) else {
+        return Ok(());
+    };
+    isolated_with_tools(async || Box::pin(recover_before_the_upgrade(&packed)).await).await
+}
+
+async fn recover_before_the_upgrade(packed: &Path) -> anyhow::Result<()> {
+    let mut site = Site::generate_for(Layout::TWO_SITES).await?;
+    site.kmsd = site.folder().join("released-kmsd");
+    unpack(packed, &site.kmsd)?;
+    site.add_protection().await?;
+    site.apply().await?;
+    site.start_haproxy("prod")?;
+    site.heal().await?;
+
+    let mut caller = Caller::start(&site)?;
+    let key = site.create_key("").await?;
+    let change = |text| json!([ADMIN, "kms.update_key_description", {"KeyId": key, "Description": text}]);
+
+    // Only the key's primary can change it, so each change shows that the role has moved.
+    Fault::KilledRegion.inject(&site).await?;
+    site.retry("kmsctl recover --dry-run | grep 'Fail over from us-east-1'")
+        .await?;
+    // The command exits with 10, because the site is still down.
+    site.run("kmsctl recover --yes > recovered || true; grep 'done  *Fail over from us-east-1' recovered")
+        .await?;
+    caller.succeeds(&change("at the successor")).await?;
+
+    site.heal().await?;
+    site.retry("kmsctl recover --dry-run | grep 'Move back the keys and accounts'")
+        .await?;
+    site.run("kmsctl recover --yes").await?;
+    site.run("kmsctl recover --dry-run | grep 'There is nothing to recover'")
+        .await?;
+
+    site.node("eu-west-1", 1).signal(Signal::SIGKILL)?;
+    let described = caller.succeeds(&on_key("describe_key", &key)).await?;
+    assert_eq!(described["KeyMetadata"]["Description"], "at the successor");
     site.passed();
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! An operator tries a rolling upgrade from a release that is too old for one.
 
-use super::{EAST, UPGRADE_STEP, assert_mentions, expect_upgrade_advice};
+use super::{EAST, OLD_RELEASES, UPGRADE_STEP, assert_mentions, expect_upgrade_advice};
 use anyhow::ensure;
 use kms_harness::calls::{SETTLED, create_key, encrypt, log_lines, same_state_hash, status};
 use kms_harness::cluster::Cluster;
@@ -15,24 +15,10 @@ use kms_proto::floor::OLDEST_SERVED_LEVEL;
 
 const PLAINTEXT: &[u8] = b"kept";
 
-/// This release does not check the region's feature level.
-const FIRST_RELEASE: &str = "490e71a";
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn node_among_release_5ec3c94d_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
-    try_rolling_upgrade("5ec3c94d", 13).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
-async fn node_among_each_earlier_release_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
-    for (release, level) in [
-        (FIRST_RELEASE, 1),
-        ("76a2c35", 10),
-        ("583ec436", 11),
-        ("2e288734", 12),
-    ] {
+async fn node_among_old_members_waits_and_can_be_rolled_back() -> anyhow::Result<()> {
+    for (release, level) in OLD_RELEASES {
         try_rolling_upgrade(release, level).await?;
     }
     Ok(())
@@ -40,9 +26,9 @@ async fn node_among_each_earlier_release_waits_and_can_be_rolled_back() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn node_of_each_earlier_release_does_not_catch_up_by_snapshot() -> anyhow::Result<()> {
-    for release in ["5ec3c94d", "2e288734", "583ec436", "76a2c35", FIRST_RELEASE] {
-        return_after_the_upgrade(release).await?;
+async fn old_member_does_not_catch_up_by_snapshot() -> anyhow::Result<()> {
+    for (release, level) in OLD_RELEASES {
+        return_after_the_upgrade(release, level).await?;
     }
     Ok(())
 }
@@ -89,19 +75,14 @@ async fn try_rolling_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
     restart_with_binary(&cluster, &first, &old).await?;
     ciphertexts.push(use_new_key(&cluster, &first).await?);
 
-    // A majority of upgraded nodes raises the level, which stops the remaining old node.
+    // A majority of upgraded nodes raises the level, and leaves the remaining old node out.
     for node in [&first, &second] {
         cluster.stop(node)?;
         cluster.start(node)?;
     }
     ciphertexts.push(use_new_key(&cluster, &first).await?);
     assert_eq!(status(&cluster, &first).await?.feature_level, OLDEST_SERVED_LEVEL);
-    cluster.node(&third).wait_gone(SETTLED)?;
-    let reason = match level {
-        1 => "cannot be applied, so this node stops".to_owned(),
-        _ => format!("the region has feature level {OLDEST_SERVED_LEVEL}"),
-    };
-    assert!(!log_lines(&cluster, &third, &reason)?.is_empty(), "{release}");
+    expect_left_out(&cluster, &third, level, &ciphertexts[0]).await?;
 
     restart_with_binary(&cluster, &third, new).await?;
     same_state_hash(&cluster, EAST).await?;
@@ -114,7 +95,7 @@ async fn try_rolling_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
 }
 
 /// A node is down during the upgrade, and returns when the entry that raised the level has left the logs.
-async fn return_after_the_upgrade(release: &str) -> anyhow::Result<()> {
+async fn return_after_the_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
     let Some(packed) = released_binary(release) else {
         return Ok(());
     };
@@ -134,13 +115,7 @@ async fn return_after_the_upgrade(release: &str) -> anyhow::Result<()> {
     purge_logs(&cluster, EAST).await?;
 
     cluster.node(&third).start(&old, &[])?;
-    if release == FIRST_RELEASE {
-        expect_no_snapshot(&cluster, &third, &ciphertext).await?;
-    } else {
-        cluster.node(&third).wait_gone(SETTLED)?;
-        let reason = format!("the region has feature level {OLDEST_SERVED_LEVEL}");
-        assert!(!log_lines(&cluster, &third, &reason)?.is_empty(), "{release}");
-    }
+    expect_left_out(&cluster, &third, level, &ciphertext).await?;
 
     restart_with_binary(&cluster, &third, &cluster.binaries().kmsd).await?;
     same_state_hash(&cluster, EAST).await?;
@@ -149,9 +124,13 @@ async fn return_after_the_upgrade(release: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that a node of the first release stays at its level and serves nobody, and that status says what to
-/// do.
-async fn expect_no_snapshot(cluster: &Cluster, node: &NodeName, ciphertext: &[u8]) -> anyhow::Result<()> {
+/// Checks that an old node stays at its level and serves nobody, and that status says what to do.
+async fn expect_left_out(
+    cluster: &Cluster,
+    node: &NodeName,
+    level: u32,
+    ciphertext: &[u8],
+) -> anyhow::Result<()> {
     until("the leader to ignore the old node", SETTLED, || async {
         let leader = cluster.leader(EAST).await?;
         let warnings = log_lines(cluster, &leader, "ignoring a member until it is upgraded")?;
@@ -162,7 +141,7 @@ async fn expect_no_snapshot(cluster: &Cluster, node: &NodeName, ciphertext: &[u8
     expect_upgrade_advice(cluster, EAST).await?;
 
     assert!(decrypt(&mut cluster.kms(node)?, ciphertext).await.is_err());
-    assert_eq!(status(cluster, node).await?.feature_level, 1);
+    assert_eq!(status(cluster, node).await?.feature_level, level);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Two regions are upgraded, and the third is forgotten.
 
-use super::{EAST, UPGRADE_STEP, assert_mentions, expect_upgrade_advice};
+use super::{EAST, OLD_RELEASES, UPGRADE_STEP, assert_mentions, expect_upgrade_advice};
 use anyhow::ensure;
 use kms_harness::calls::{SETTLED, any_kms, create_key, describe, encrypt, kmsctl_json, replicate};
 use kms_harness::cluster::Cluster;
@@ -16,17 +16,10 @@ const THIRD: &str = THREE_REGIONS[2];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
-async fn peer_of_release_5ec3c94d_is_not_taken_for_dead_and_catches_up() -> anyhow::Result<()> {
-    forget_a_region("5ec3c94d", true).await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier"]
-async fn peer_of_each_earlier_release_is_not_taken_for_dead_and_catches_up() -> anyhow::Result<()> {
-    // The first release has neither heartbeats nor a council.
-    forget_a_region("490e71a", false).await?;
-    for release in ["76a2c35", "583ec436", "2e288734"] {
-        forget_a_region(release, true).await?;
+async fn old_peer_is_not_taken_for_dead_and_catches_up() -> anyhow::Result<()> {
+    for (release, level) in OLD_RELEASES {
+        // The first level has no council.
+        forget_a_region(release, level > 1).await?;
     }
     Ok(())
 }
@@ -68,6 +61,14 @@ async fn forget_a_region(release: &str, has_council: bool) -> anyhow::Result<()>
         ])
         .unwrap_err();
     assert_mentions(refused, &format!("{UPGRADE_STEP} {OLD}"));
+
+    // Nothing is known about what the old region needs, so `recover` must not find nothing to do.
+    let plan = cluster.kmsctl(&["recover", "--dry-run"])?;
+    assert_mentions(plan, &format!("upgrade {OLD}"));
+    assert_mentions(
+        cluster.kmsctl(&["recover", "--yes"]).unwrap_err(),
+        "exit status: 10",
+    );
 
     // Each side rotates a key, whose new material then waits in its outbox.
     let mut materials = Vec::new();

@@ -9,12 +9,12 @@ use kms_harness::test_cluster::TestCluster;
 
 const CHANGELOG: &str = include_str!("../../../../CHANGELOG.md");
 
-/// Returns the newest release's upgrade step that names `command`, on one line.
+/// Returns the upgrade step of any release that names `command`, on one line.
 fn step_for(command: &str) -> anyhow::Result<String> {
-    let (_, rest) = CHANGELOG.split_once("### When you upgrade").context("no steps")?;
-    let (steps, _) = rest.split_once("\n### ").context("no further section")?;
-    steps
-        .split("\n- ")
+    CHANGELOG
+        .split("\n### ")
+        .filter(|section| section.starts_with("When you upgrade"))
+        .flat_map(|steps| steps.split("\n- "))
         .map(|step| Vec::from_iter(step.split_whitespace()).join(" "))
         .find(|step| step.contains(command))
         .with_context(|| format!("no upgrade step names `{command}`"))

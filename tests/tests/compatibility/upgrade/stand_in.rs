@@ -41,7 +41,7 @@ async fn revocations_work_beside_a_partner_of_the_previous_release() -> anyhow::
         Ok(())
     };
 
-    // The stand-in asks the release for its aliases in the form that the release knows.
+    // The stand-in asks the release for its aliases.
     kmsctl(format!("-c {EAST} aliases create alias/shared {linked}"))?;
     until("the alias", SETTLED, || {
         expect(WEST, "Encrypt", "alias/shared", "CiphertextBlob")

@@ -4,7 +4,6 @@ use super::POLL_INTERVAL;
 use crate::call::AdminCall;
 use crate::council::VOTING_TIMEOUT;
 use kms_domain::State;
-use kms_domain::feature_level::ACCOUNT_FAILBACK_LEVEL;
 use kms_domain::limits::ACCOUNTS_PER_FAILBACK_MAX;
 use kms_domain::model::council::{Failback, Motion};
 use kms_domain::vocabulary::RegionName;
@@ -24,13 +23,12 @@ pub(super) fn accounts_left(state: &State, region: &RegionName) -> u64 {
     (state.accounts_to_give_back(region).count() + state.accounts_moving_to(region).count()) as u64
 }
 
-impl AdminCall {
-    /// Whether a failback to `region` has accounts to move or to wait for.
-    pub(crate) fn has_accounts_of(&self, state: &State, region: &RegionName) -> bool {
-        state.accounts_moving_to(region).next().is_some()
-            || (state.accounts_to_give_back(region).next().is_some() && self.older_member(state).is_none())
-    }
+/// Whether a failback to `region` has accounts to move or to wait for.
+pub(crate) fn has_accounts_of(state: &State, region: &RegionName) -> bool {
+    state.accounts_moving_to(region).next().is_some() || state.accounts_to_give_back(region).next().is_some()
+}
 
+impl AdminCall {
     /// Gives back the accounts whose home was `region`, and waits until that region manages them.
     pub(super) async fn give_back_accounts(
         &self,
@@ -42,14 +40,6 @@ impl AdminCall {
             moved: Some(0),
             ..Default::default()
         };
-
-        // Waiting does not help here, so the accounts do not count as unfinished.
-        if let Some(member) = self.older_member(&view.state) {
-            response.accounts_problem = Some(format!(
-                "{member} does not have feature level {ACCOUNT_FAILBACK_LEVEL}: upgrade it, and repeat the command"
-            ));
-            return Ok(response);
-        }
 
         response.accounts_problem = self.resolve_failback(region).await.err();
         let mut views = self.raft.watch_views();
@@ -91,16 +81,6 @@ impl AdminCall {
     }
 
     fn reason_to_wait(&self, state: &State, region: &RegionName) -> Option<String> {
-        // A member at an earlier level could adopt neither this resolution nor any later one. Only a site at the
-        // present level has a queue of parcels.
-        let members = state.council().iter().map(|member| &member.region);
-        let unheard = members
-            .filter(|member| **member != self.config.region && state.exchange(member).is_none())
-            .find(|member| self.replication.feature_level(member).is_none());
-        if let Some(member) = unheard {
-            return Some(format!("{member} has not responded since this node started"));
-        }
-
         // An account cannot be changed from the resolution until its new home takes it, so that must be ready.
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
         let is_ready = !state.is_lost(region) && self.replication.has_shipped_identities(region, newest);
@@ -112,18 +92,6 @@ impl AdminCall {
         Some(format!(
             "{behind} has not received all changes to them: see `kmsctl replication status`"
         ))
-    }
-
-    /// A member of the council that is known not to support the resolution.
-    fn older_member<'a>(&self, state: &'a State) -> Option<&'a RegionName> {
-        let mut members = state.council().iter().map(|member| &member.region);
-        members.find(|member| {
-            let level = match state.region() {
-                Some(own) if own.name == **member => Some(own.feature_level),
-                _ => self.replication.feature_level(member),
-            };
-            level.is_some_and(|level| level < ACCOUNT_FAILBACK_LEVEL)
-        })
     }
 
     /// The proposal for the next accounts, or `None` once all are decided.

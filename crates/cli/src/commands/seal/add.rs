@@ -169,7 +169,7 @@ impl Add {
             "Seal \"{}\" exists ({}), so no new shares were created.",
             seal.name, seal.detail
         ));
-        let Some(set) = seal.set_of_shares() else {
+        let Some(set) = seal.share_set.as_deref() else {
             return Ok(None);
         };
 

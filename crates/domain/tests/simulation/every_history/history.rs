@@ -1,6 +1,7 @@
 //! An installation after a sequence of events, and what the oracle has been told of them.
 
 use super::subject::{Call, Kind, Subject};
+use crate::released_levels::ACCOUNT_FAILBACK_LEVEL;
 use crate::settings::newest_level;
 use crate::simulation::harness::invariants::Invariants;
 use crate::simulation::harness::levels::Levels;
@@ -10,7 +11,6 @@ use crate::simulation::recovery::protected_keys::recreate;
 use crate::simulation::recovery::site_changes::{declare_lost, dismiss};
 use crate::simulation::recovery::successors::admit_empty_site;
 use kms_domain::State;
-use kms_domain::feature_level::ACCOUNT_FAILBACK_LEVEL;
 use kms_domain::vocabulary::time::DAY_MS;
 use kms_oracle::{Access, Knowledge, Oracle, Report, Told, Violation};
 use std::rc::Rc;

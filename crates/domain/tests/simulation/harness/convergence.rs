@@ -3,8 +3,8 @@
 use super::network::NetworkQuality;
 use super::region::SimRegion;
 use super::world::World;
+use crate::released_levels::CANCELLATIONS_LEVEL;
 use kms_domain::State;
-use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::model::identity::AccessKeyStatus;
 use kms_domain::model::key::{Deletion, DeletionDeadline, Key, KeyName};
 use kms_domain::model::multi_region::{RecordId, Role, SharedRecord};

@@ -1,8 +1,8 @@
 //! The failback of accounts in the simulation: the operator's request, and the successor's leader.
 
 use super::world::World;
+use crate::released_levels::ACCOUNT_FAILBACK_LEVEL;
 use kms_domain::council::validate_motion;
-use kms_domain::feature_level::ACCOUNT_FAILBACK_LEVEL;
 use kms_domain::model::command::TakeHomes;
 use kms_domain::model::council::Failback;
 use kms_domain::{Command, State};

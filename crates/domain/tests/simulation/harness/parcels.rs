@@ -2,6 +2,7 @@
 
 use super::model_crypto::{Ciphertext, ModelCrypto};
 use super::world::World;
+use crate::released_levels::PARCELS_LEVEL;
 use kms_domain::Command;
 use kms_domain::messages::{AnyShipment, add_to_parcel, parcel_commands, receive_record, ship_record};
 use kms_domain::model::identity::Block;
@@ -45,7 +46,7 @@ impl World {
         }
     }
 
-    /// Starts the exchanges with the other sites at the newest level, from which `here` knows that they have it.
+    /// Starts the exchanges with the other sites that have parcels, from which `here` knows their level.
     fn record_levels(&mut self, here: usize) {
         let state = self.regions[here].state.clone();
         if !self.records_levels || !state.exchanges_parcels() {
@@ -53,8 +54,7 @@ impl World {
         }
 
         let names = state.sites().map(|site| site.name.clone());
-        let sites =
-            Vec::from_iter(names.filter(|name| self.regions[self.index_of(name)].state.has_parcels()));
+        let sites = Vec::from_iter(names.filter(|name| self.level(self.index_of(name)) >= PARCELS_LEVEL));
         if sites.iter().any(|name| state.exchange(name).is_none()) {
             let partners = Vec::new();
             self.propose_internally(here, Command::SetRecipients(SetRecipients { sites, partners }));

@@ -1,7 +1,7 @@
 //! The work of callers, operators and leaders on protected accounts.
 
 use super::world::World;
-use kms_domain::feature_level::HANDOVER_BATCHES_LEVEL;
+use crate::released_levels::HANDOVER_BATCHES_LEVEL;
 use kms_domain::model::command::BeginHandovers;
 use kms_domain::model::command::{
     CreateKey, CreateKeyFor, DeleteAlias, DisableLinkedKey, ProtectKeys, ProtectedAccount, SetAlias,

@@ -360,8 +360,7 @@ impl World {
             return;
         }
         let shipment = ship_record(state, peer, &record, &ModelCrypto).unwrap();
-        if let Some(mut shipment) = shipment {
-            shipment.fit_level(self.level(there));
+        if let Some(shipment) = shipment {
             self.trace_step(|| format!("{} ships {record:?} to {}", shipment.sender(), peer.name));
             self.network.send(Message::Shipment {
                 from: here,

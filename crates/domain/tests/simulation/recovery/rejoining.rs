@@ -3,6 +3,7 @@
 use super::failover::{promote, rotate, run_rounds};
 use super::protected_keys::{assert_protected, fail_back, installation_at, protected};
 use super::restored_together::role;
+use crate::released_levels::MANAGEMENT_LEVEL;
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::model_crypto::ModelCrypto;
 use crate::simulation::harness::network::{Message, NetworkQuality};
@@ -12,7 +13,6 @@ use kms_domain::messages::{AnyOutcome, AnyShipment, receive_record, ship_record}
 use kms_domain::model::command::{PutKeyPolicy, SettleLoss};
 use kms_domain::model::key::KeyName;
 use kms_domain::model::multi_region::{AcceptOutcome, Role, ShipmentBody};
-use kms_proto::floor::OLDEST_SERVED_LEVEL;
 
 const OWNER: usize = 0;
 const SUCCESSOR: usize = 1;
@@ -88,8 +88,8 @@ fn successor_does_not_ask_a_witness() {
 }
 
 #[test]
-fn successor_asks_the_witness_while_the_owner_has_the_previous_level() {
-    let mut world = installation_at(Levels::upgrading_from(OLDEST_SERVED_LEVEL), 1, 3, Some(THIRD));
+fn successor_asks_the_witness_while_it_has_no_exchange_with_the_owner() {
+    let mut world = installation_at(Levels::upgrading_from(MANAGEMENT_LEVEL), 1, 3, Some(THIRD));
     let key = world.create_ordinary_key(OWNER).unwrap();
     world.protect(OWNER, true).unwrap();
     world.raise_level(SUCCESSOR, world.levels.last);

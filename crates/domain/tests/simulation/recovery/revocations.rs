@@ -9,12 +9,11 @@ pub(crate) mod permissions;
 mod scenarios;
 
 use super::protected_keys::restore;
-use crate::released_levels::KEPT_REVOCATIONS_LEVEL;
+use crate::released_levels::{KEPT_REVOCATIONS_LEVEL, PARCELS_LEVEL};
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::network::NetworkQuality;
 use crate::simulation::harness::world::World;
 use crate::simulation::seeds;
-use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::model::command::SettleDisputes;
 use kms_domain::{Command, State};
 use permissions::{Fixture, PERMISSIONS, Permission};

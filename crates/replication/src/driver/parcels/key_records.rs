@@ -1,6 +1,5 @@
 //! Has a restored region compare its multi-Region keys with its partners' records of them, before it lifts its fence.
 
-use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::model::lost_revocations::{ListLostRevocations, LostRevocation};
 use kms_domain::model::rows::PeerRegion;
 use kms_domain::vocabulary::GrantId;
@@ -23,11 +22,10 @@ const ITEMS_PER_COMMAND: usize = 4;
 /// Returns a running partner whose records this fenced region has yet to compare.
 pub(crate) fn uncompared_partner<'s>(shared: &Shared, state: &'s State) -> Option<&'s Arc<PeerRegion>> {
     state.sites().find(|peer| {
-        state.has_parcels()
-            && state.exchange(&peer.name).is_none()
+        state.exchange(&peer.name).is_none()
             && shared.partners.contains(&peer.name)
             && shared.responds(&peer.name)
-            && shared.levels.of(peer) >= Some(PARCELS_LEVEL)
+            && shared.levels.is_served(peer)
     })
 }
 

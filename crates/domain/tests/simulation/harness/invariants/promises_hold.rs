@@ -3,8 +3,8 @@
 //! Messages are lost and delayed here, so a site is certain to know only of its own calls, and may know of any other.
 
 use super::{AppliedEntry, Invariant};
+use crate::released_levels::CANCELLATIONS_LEVEL;
 use crate::simulation::harness::region::SimRegion;
-use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::model::command::CreateKey;
 use kms_domain::model::key::KeyName;
 use kms_domain::model::lost_revocations::Revocation;

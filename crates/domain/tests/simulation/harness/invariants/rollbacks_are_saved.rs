@@ -2,8 +2,8 @@
 //! other region had received.
 
 use super::{AppliedEntry, Invariant, has_split_brain, key_changes};
+use crate::released_levels::CANCELLATIONS_LEVEL;
 use crate::simulation::harness::region::SimRegion;
-use kms_domain::feature_level::CANCELLATIONS_LEVEL;
 use kms_domain::model::key::{Key, KeyName};
 use kms_domain::model::multi_region::{MultiRegion, RecordStamp, Role};
 use kms_domain::model::rows::{Row, RowKey};

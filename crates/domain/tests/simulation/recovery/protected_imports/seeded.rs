@@ -1,11 +1,10 @@
 //! Random imports, deletions and rotations, added to the workload of protected keys.
 
-use crate::released_levels::MANAGEMENT_LEVEL;
+use crate::released_levels::{MANAGEMENT_LEVEL, PARCELS_LEVEL};
 use crate::simulation::harness::levels::Levels;
 use crate::simulation::harness::world::World;
 use crate::simulation::recovery::protected_keys::{run_randomly_with, run_seed, run_seeds};
 use crate::simulation::recovery::site_changes::Coverage;
-use kms_domain::feature_level::PARCELS_LEVEL;
 use kms_domain::vocabulary::KeyOrigin;
 
 #[test]
