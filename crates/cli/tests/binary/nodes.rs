@@ -50,8 +50,6 @@ pub(crate) struct Node {
     pinned: Mutex<Vec<String>>,
     /// The response to RegionStatus.
     pub(crate) status: Mutex<admin::RegionStatusResponse>,
-    /// The response to ListRegionPairs.
-    pub(crate) pairs: Mutex<Vec<RegionPair>>,
 }
 
 impl Node {
@@ -125,14 +123,8 @@ impl Admin for Service {
         &self,
         request: Request<admin::ListRegionPairsRequest>,
     ) -> Result<Response<admin::ListRegionPairsResponse>, Status> {
-        let pairs = self.0.pairs.lock().unwrap().clone();
-        self.0
-            .respond(
-                "list_region_pairs",
-                &request,
-                admin::ListRegionPairsResponse { pairs },
-            )
-            .await
+        let response = admin::ListRegionPairsResponse::default();
+        self.0.respond("list_region_pairs", &request, response).await
     }
 
     async fn get_region_identity(
@@ -462,7 +454,6 @@ impl Regions {
                 newest_feature_level: OLDEST_SERVED_LEVEL + 1,
                 ..Default::default()
             }),
-            pairs: Mutex::default(),
         });
         let (certificate, key) = self.authority.issue("localhost");
         let tls = ServerTlsConfig::new()

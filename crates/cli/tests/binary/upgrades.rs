@@ -3,10 +3,7 @@
 use std::process::Output;
 use std::sync::Arc;
 
-use kms_proto::admin::v1::{
-    Member, NodeHealth, NodeSeals, PeerHealth, RegionGreeting, RegionIdentity, RegionPair,
-    RegionStatusResponse, SealStatus,
-};
+use kms_proto::admin::v1::{Member, NodeHealth, NodeSeals, PeerHealth, RegionStatusResponse, SealStatus};
 use kms_proto::floor::{OLDEST_SERVED_LEVEL as FLOOR, upgrade_step};
 use tonic::Code;
 
@@ -143,34 +140,6 @@ fn status_and_check_restart_give_the_step_for_an_old_peer() {
 
     region.set_peer(Some(FLOOR), false);
     region.expect("region check-restart 1", 0, "can be restarted");
-}
-
-#[test]
-fn check_restart_asks_the_previous_release_for_its_pairs() {
-    let region = Region::new(FLOOR, [FLOOR; 3]);
-    region.set_peer(None, false);
-
-    for (feature_level, has_responded, status, text) in [
-        (FLOOR - 1, true, 5, upgrade_step(EU).as_str()),
-        (FLOOR, true, 0, "can be restarted"),
-        (0, false, 0, "can be restarted"),
-        // The first release responds without a level.
-        (0, true, 5, upgrade_step(EU).as_str()),
-    ] {
-        *region.nodes[0].pairs.lock().unwrap() = vec![RegionPair {
-            identity: Some(RegionIdentity {
-                name: EU.to_owned(),
-                ..RegionIdentity::default()
-            }),
-            greeting: Some(RegionGreeting {
-                feature_level,
-                last_heard_at: has_responded.then(Default::default),
-                ..RegionGreeting::default()
-            }),
-            ..RegionPair::default()
-        }];
-        region.expect("region check-restart 1", status, text);
-    }
 }
 
 #[test]

@@ -145,14 +145,10 @@ impl Create {
             .ok_or(Failure::Incomplete("AccessKey"))?;
 
         let Self { user, account_id, .. } = self;
-        match response.created_administrator {
-            Some(false) => {}
-            Some(true) => output::print_stderr(&format!(
+        if response.created_administrator() {
+            output::print_stderr(&format!(
                 "created the user {user} as an administrator of account {account_id}"
-            )),
-            None => output::print_stderr(&format!(
-                "if the user {user} did not exist, it is now an administrator of account {account_id}"
-            )),
+            ));
         }
 
         let mut value = message::of(&response);

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use futures_util::future::join_all;
 use kms_proto::admin::v1::{AuditFilter, SearchAuditTrailRequest, SearchAuditTrailResponse};
-use kms_trail::{Event, Term};
+use kms_trail::Event;
 
 use super::ANSWER_BYTES_MAX;
 use super::record::Record;
@@ -23,9 +23,6 @@ const FORWARDING_RECORDS_MAX: usize = 5_000;
 
 /// The most automatic events that are remembered. Their copies are only seconds apart.
 const AUTOMATIC_EVENTS_MAX: usize = 100_000;
-
-/// From this feature level on, all nodes of a site find a caller by every name, and record the origin of sessions.
-const CALLER_NAMES_LEVEL: u32 = 15;
 
 /// The search of one site, through its own nodes or through another site that can read its archive.
 struct Feed<'s> {
@@ -94,19 +91,10 @@ impl<'s> MergedSearch<'s> {
     }
 
     fn add_site(&mut self, site: &'s Site, filter: AuditFilter) {
-        let nodes = match &site.nodes {
-            Ok(nodes) => nodes,
-            Err(problem) => return self.replace_with_archive(site, filter, problem),
-        };
-
-        let names_caller = filter.user_name.is_some() || filter.access_key_id.is_some();
-        if nodes.status.feature_level < CALLER_NAMES_LEVEL && names_caller {
-            self.gaps.insert(format!(
-                "{} is below feature level {CALLER_NAMES_LEVEL}, so it may find a session only by its own name or ID",
-                site.name
-            ));
+        match &site.nodes {
+            Ok(nodes) => self.feeds.push(Feed::new(site, &nodes.connection, filter)),
+            Err(problem) => self.replace_with_archive(site, filter, problem),
         }
-        self.feeds.push(Feed::new(site, &nodes.connection, filter));
     }
 
     /// Names a site that does not respond, and has another site search its archive.
@@ -301,18 +289,6 @@ impl<'s> Feed<'s> {
 
     fn accept(&mut self, page: SearchAuditTrailResponse, gaps: &mut BTreeSet<String>) {
         let name = &self.site.name;
-        let is_for_archive = self.filter.archive_of.is_some();
-        if self.filter.include_archive && !page.covers_archive && (page.has_archive || is_for_archive) {
-            gaps.insert(format!(
-                "the audit archive of {name} was not searched, because a node of 0.6.0 responded: use --archive"
-            ));
-            // That node has searched its own site instead.
-            if is_for_archive {
-                self.has_ended = true;
-                return;
-            }
-        }
-
         gaps.extend(page.gaps);
         for node in page.unsearched {
             gaps.insert(format!(
@@ -322,15 +298,6 @@ impl<'s> Feed<'s> {
         }
         self.has_ended = page.next_marker.is_none();
         self.marker = page.next_marker;
-
-        // A node of 0.6.0 ignores this criterion.
-        let served_for = self.filter.served_for.as_deref();
-        let term = served_for.map(|region| Term::ServedFor {
-            region,
-            with_forwarded: true,
-        });
-        let records = page.events.into_iter().map(Record::new);
-        self.unread
-            .extend(records.filter(|record| term.is_none_or(|term| record.event.has(term))));
+        self.unread.extend(page.events.into_iter().map(Record::new));
     }
 }

@@ -189,12 +189,6 @@ impl Recovery<'_> {
             let disks = best.members.iter().chain(&best.former_members);
             let earlier = disks.filter(|disk| disk.node_id == node_id);
             let generation = earlier.map(|disk| disk.generation + 1).max().unwrap_or(0);
-            if generation > 0 && !best.reuses_node_ids {
-                return Err(Failure::UpgradeRequired(format!(
-                    "{} cannot reuse a node id until its upgrade is complete: give the node a new id in the topology",
-                    site.name
-                )));
-            }
 
             self.require_approvals(survey, step, None).await?;
             if !has_no_data(&node.status) || node.status.generation < generation {
@@ -264,21 +258,19 @@ impl Recovery<'_> {
 
         // The restored node comes last, because its test records that nothing is left to do.
         nodes.sort_by_key(|node| node.status.is_restored);
-        let (mut keys, mut tested) = (0, 0_usize);
+        let mut keys = 0;
         for node in &nodes {
             let connection = node.session.admin(TRANSFER_TIMEOUT)?;
-            match connection.call(TestDecryptionRequest { ends_recovery }).await {
-                Ok(response) => (keys, tested) = (response.keys, tested + 1),
-                // A node of the previous release cannot be tested, and the count below omits it.
-                Err(failure) if failure.is_unimplemented() => {}
-                Err(failure) => return Err(failure),
-            }
+            keys = connection
+                .call(TestDecryptionRequest { ends_recovery })
+                .await?
+                .keys;
         }
 
         if site.is_witness || keys == 0 {
             return Ok(());
         }
-        let (keys, nodes) = (count(keys, "key"), count(tested, "node"));
+        let (keys, nodes) = (count(keys, "key"), count(nodes.len(), "node"));
         say(
             self.session,
             &format!(

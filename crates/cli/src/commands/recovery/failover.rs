@@ -316,9 +316,6 @@ pub(crate) async fn fail_over(
 
 /// Counts the keys that are still failing over. That includes all keys of a successor that does not respond.
 fn count_unfinished(failover: &PromoteAfterLossResponse, losses: &GetLossesResponse) -> u64 {
-    let reported = losses
-        .failing_over
-        .unwrap_or(losses.waiting.saturating_sub(failover.waiting));
     let unknown: u64 = failover
         .successors
         .iter()
@@ -326,7 +323,7 @@ fn count_unfinished(failover: &PromoteAfterLossResponse, losses: &GetLossesRespo
         .map(|successor| successor.keys)
         .sum();
 
-    reported.max(unknown)
+    losses.failing_over().max(unknown)
 }
 
 impl Promote {

@@ -83,7 +83,7 @@ impl CheckRestart {
 
         let mut nodes = Vec::from_iter(others.iter().chain([&node]));
         nodes.sort_by_key(|node| node.node_id);
-        floor::check(session, self.node_id, &nodes).await?;
+        floor::check(self.node_id, &nodes)?;
 
         let needs_restart = match &self.if_outdated {
             Some(installed) => rules::is_outdated(&node, installed)?,

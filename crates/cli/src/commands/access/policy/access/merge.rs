@@ -129,7 +129,7 @@ impl<'s> Merge<'s> {
         {
             return Err(failure);
         }
-        self.add_gap(site, &describe(&failure));
+        self.add_gap(site, &reason(&failure));
         Ok(())
     }
 
@@ -148,7 +148,7 @@ impl<'s> Merge<'s> {
             }
 
             for (site, failure) in self.read_pages().await {
-                self.add_gap(&site, &describe(&failure));
+                self.add_gap(&site, &reason(&failure));
             }
         }
     }
@@ -227,13 +227,6 @@ impl Site<'_> {
         };
         Box::pin(self.connection.call_large_as(request, RESPONSE_BYTES_MAX)).await
     }
-}
-
-fn describe(failure: &Failure) -> String {
-    if failure.is_unimplemented() || matches!(failure, Failure::UpgradeRequired(_)) {
-        return "its nodes run a release that does not have this report".to_owned();
-    }
-    reason(failure)
 }
 
 /// Whether a site does not have the key or the principal, so that its answer is empty.
