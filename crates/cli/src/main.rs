@@ -13,6 +13,7 @@ mod connection;
 mod exit_code;
 mod failure;
 mod floor;
+mod gap;
 mod input;
 mod json;
 mod key_file;

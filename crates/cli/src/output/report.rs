@@ -3,10 +3,11 @@
 //! Rows are printed as they arrive, so a report of any size needs the memory of one page.
 
 use serde::Serialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::{Column, Format, Row, list, print_bytes, print_stderr, print_text, table_of};
 use crate::failure::Failure;
+use crate::gap::Gap;
 
 /// The option that every report has.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
@@ -99,8 +100,8 @@ impl<'c> Report<'c> {
 
     /// Like [`Self::end`], but CSV fails if a repetition could close a gap. A script redirects it to a file, and checks
     /// only the exit status.
-    pub(crate) fn finish(self, gaps: &[String], more: Map<String, Value>) -> Result<(), Failure> {
-        let fails = self.form == Form::Csv && !are_lasting(gaps);
+    pub(crate) fn finish(self, gaps: &[Gap], more: Map<String, Value>) -> Result<(), Failure> {
+        let fails = self.form == Form::Csv && !gaps.iter().all(Gap::is_lasting);
         self.end(gaps, more)?;
         if fails {
             return Err(Failure::ExportIncomplete);
@@ -108,15 +109,15 @@ impl<'c> Report<'c> {
         Ok(())
     }
 
-    /// Ends the report. `gaps` are sentences that name what it does not cover, such as a site that is down. JSON has
+    /// Ends the report. `gaps` name what it does not cover, such as a site that is down. JSON has
     /// them as `Gaps`, beside the members of `more`. The other forms print them to standard error, and CSV also as rows.
-    pub(crate) fn end(self, gaps: &[String], mut more: Map<String, Value>) -> Result<(), Failure> {
-        let missing = gaps.iter().map(String::as_str).chain(self.truncation);
+    pub(crate) fn end(self, gaps: &[Gap], mut more: Map<String, Value>) -> Result<(), Failure> {
+        let missing = gaps.iter().map(Gap::sentence).chain(self.truncation);
         let missing: Vec<String> = missing.map(|gap| format!("incomplete: {gap}")).collect();
 
         match self.form {
             Form::Json => {
-                more.insert("Gaps".to_owned(), gaps.into());
+                more.insert("Gaps".to_owned(), json!(gaps));
                 let members = Value::Object(more).to_string();
                 let start = if self.has_rows {
                     String::new()
@@ -162,14 +163,6 @@ impl<'c> Report<'c> {
     }
 }
 
-/// The start of a gap that no repetition can close.
-pub(crate) const RETIRED_SITE: &str = "the retired site";
-
-/// Whether nothing is missing but the archives of retired sites.
-pub(crate) fn are_lasting<'g>(gaps: impl IntoIterator<Item = &'g String>) -> bool {
-    gaps.into_iter().all(|gap| gap.starts_with(RETIRED_SITE))
-}
-
 /// Appends a row as in RFC 4180. An apostrophe precedes any text that a spreadsheet could take for a formula, also
 /// after a semicolon, at which some locales split cells.
 fn add_csv_line(text: &mut String, cells: impl Iterator<Item = impl AsRef<str>>) {
@@ -193,7 +186,6 @@ fn add_csv_line(text: &mut String, cells: impl Iterator<Item = impl AsRef<str>>)
 mod tests {
     use super::*;
     use crate::exit_code::ExitCode;
-    use serde_json::json;
 
     #[test]
     fn csv_with_gaps_names_them_and_fails() {
@@ -206,9 +198,9 @@ mod tests {
             )
             .unwrap()
         };
-        let gaps = ["a site is down".to_owned()];
+        let gaps = [Gap::new("a site is down".to_owned())];
         assert_eq!(
-            report(true).csv_end(&gaps),
+            report(true).csv_end(&[gaps[0].to_string()]),
             "\u{feff}\"A\",\"B\"\r\n\"a site is down\",\"\"\r\n"
         );
 
@@ -216,7 +208,7 @@ mod tests {
         assert_eq!(failure.exit_code(), ExitCode::Unavailable);
         assert!(report(false).finish(&gaps, Map::new()).is_ok());
 
-        let lasting = [format!("{RETIRED_SITE} us-east-1 was not searched")];
+        let lasting = [Gap::retired_site("us-east-1")];
         assert!(report(true).finish(&lasting, Map::new()).is_ok());
     }
 

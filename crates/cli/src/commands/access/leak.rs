@@ -17,6 +17,7 @@ use crate::commands::audit::sites::{Sites, reason};
 use crate::confirm::confirm;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::output::report::{Report, ReportArgs};
 use crate::output::{self, Column};
 use crate::parse;
@@ -219,7 +220,7 @@ fn to_json(trace: &Trace) -> Value {
 struct Revoker<'a> {
     sites: &'a Sites,
     reason: &'a str,
-    problems: BTreeSet<String>,
+    problems: BTreeSet<Gap>,
 }
 
 impl Revoker<'_> {
@@ -230,7 +231,7 @@ impl Revoker<'_> {
         }
         if let Err(failure) = self.block(id).await {
             self.problems
-                .insert(format!("{id} is not blocked: {}", reason(&failure)));
+                .insert(Gap::new(format!("{id} is not blocked: {}", reason(&failure))));
         }
         self.disable(descendant).await;
     }
@@ -261,8 +262,10 @@ impl Revoker<'_> {
             .all()
             .filter(|site| !site.is_witness && !covered.contains(&site.name))
         {
-            self.problems
-                .insert(format!("{} has not confirmed the block of {id}", site.name));
+            self.problems.insert(Gap::new(format!(
+                "{} has not confirmed the block of {id}",
+                site.name
+            )));
         }
         Ok(())
     }
@@ -284,7 +287,7 @@ impl Revoker<'_> {
         };
         if let Err(problem) = outcome {
             self.problems
-                .insert(format!("{} is not disabled: {problem}", key.id));
+                .insert(Gap::new(format!("{} is not disabled: {problem}", key.id)));
         }
     }
 
@@ -304,10 +307,10 @@ impl Revoker<'_> {
                 && failure.exit_code() != ExitCode::NotFound
             {
                 let (id, problem) = (&grant.id, reason(&failure));
-                self.problems.insert(format!(
+                self.problems.insert(Gap::new(format!(
                     "the grant {id} is not revoked in {}: {problem}",
                     site.name
-                ));
+                )));
             }
         }
     }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::activity::Callers;
 use super::record::Record;
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::output::report::{Report, ReportArgs};
 use crate::output::{self, Column, Format};
 
@@ -97,10 +98,10 @@ impl Listing {
     }
 
     /// Ends the output. `is_truncated` means that the search has stopped at its limit.
-    pub(super) fn finish(self, gaps: &[String], is_truncated: bool) -> Result<(), Failure> {
+    pub(super) fn finish(self, gaps: &[Gap], is_truncated: bool) -> Result<(), Failure> {
         let (mut report, rows) = match self {
             Self::Lines => {
-                let missing = gaps.iter().map(String::as_str);
+                let missing = gaps.iter().map(Gap::sentence);
                 missing
                     .chain(is_truncated.then_some(TRUNCATION))
                     .for_each(print_gap);

@@ -13,6 +13,7 @@ use super::target::{Scope, Target};
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::gap::Gap;
 
 /// The most events that are requested in one page.
 const PAGE_EVENTS_MAX: usize = 1_000;
@@ -45,7 +46,7 @@ pub(crate) struct MergedSearch<'s> {
     forwarded: VecDeque<Record>,
     /// The site and the id of each automatic event that has been returned.
     automatic: BTreeSet<(String, String)>,
-    gaps: BTreeSet<String>,
+    gaps: BTreeSet<Gap>,
     /// Called once if an archive takes long to read.
     pub(super) on_slow_archive: Option<fn()>,
 }
@@ -99,8 +100,10 @@ impl<'s> MergedSearch<'s> {
 
     /// Names a site that does not respond, and has another site search its archive.
     fn replace_with_archive(&mut self, site: &'s Site, mut filter: AuditFilter, problem: &str) {
-        self.gaps
-            .insert(format!("the nodes of {} were not searched: {problem}", site.name));
+        self.gaps.insert(Gap::new(format!(
+            "the nodes of {} were not searched: {problem}",
+            site.name
+        )));
 
         let sites = self.sites;
         let others = sites.responding().filter(|(other, _)| other.name != site.name);
@@ -145,8 +148,8 @@ impl<'s> MergedSearch<'s> {
                 .any(|feed| !feed.has_ended || !feed.unread.is_empty())
     }
 
-    /// Returns a sentence for everything that the search has not covered so far.
-    pub(crate) fn into_gaps(self) -> BTreeSet<String> {
+    /// Returns everything that the search has not covered so far.
+    pub(crate) fn into_gaps(self) -> BTreeSet<Gap> {
         self.gaps
     }
 
@@ -245,15 +248,15 @@ impl<'s> MergedSearch<'s> {
             .is_some_and(|(first, _)| first.name == *name);
 
         if filter.archive_of.is_some() {
-            self.gaps.insert(format!(
+            self.gaps.insert(Gap::new(format!(
                 "the audit archive of {name} was not fully searched: {problem}"
-            ));
+            )));
         } else if is_first_site && (!is_outage || self.sites.responding().count() == 1) {
             return Err(failure);
         } else if has_begun {
-            self.gaps.insert(format!(
+            self.gaps.insert(Gap::new(format!(
                 "the older records of {name} were not searched: {problem}"
-            ));
+            )));
         } else {
             self.replace_with_archive(site, filter, &problem);
         }
@@ -287,14 +290,14 @@ impl<'s> Feed<'s> {
         self.unread.is_empty() && !self.has_ended
     }
 
-    fn accept(&mut self, page: SearchAuditTrailResponse, gaps: &mut BTreeSet<String>) {
+    fn accept(&mut self, page: SearchAuditTrailResponse, gaps: &mut BTreeSet<Gap>) {
         let name = &self.site.name;
-        gaps.extend(page.gaps);
+        gaps.extend(page.gaps.into_iter().map(Gap::new));
         for node in page.unsearched {
-            gaps.insert(format!(
+            gaps.insert(Gap::new(format!(
                 "node {} of {name} was not searched: {}",
                 node.node_id, node.problem
-            ));
+            )));
         }
         self.has_ended = page.next_marker.is_none();
         self.marker = page.next_marker;

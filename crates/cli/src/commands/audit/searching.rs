@@ -14,6 +14,7 @@ use super::record::Record;
 use super::sites::Sites;
 use super::target::{Scope, Target};
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::output;
 use crate::session::Session;
 
@@ -22,7 +23,7 @@ const TAIL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The omissions from a search's results.
 struct Ending {
-    gaps: Vec<String>,
+    gaps: Vec<Gap>,
     is_truncated: bool,
 }
 
@@ -43,10 +44,10 @@ async fn read(
     let is_truncated = search.has_more();
     let mut gaps = Vec::from_iter(search.into_gaps());
     if let Some(id) = filter.access_key_id.as_ref().filter(|_| has_untraced_sessions) {
-        gaps.push(format!(
+        gaps.push(Gap::new(format!(
             "the calls of sessions from before the upgrade to 0.7.0 may be missing: `kmsctl access-keys revoke {id} \
              --dry-run` follows those too"
-        ));
+        )));
     }
     Ok(Ending { gaps, is_truncated })
 }
@@ -161,7 +162,7 @@ pub(super) async fn tail(session: &Session, mut filter: AuditFilter, lines: bool
         let Ending { gaps, .. } = Box::pin(read(search, &filter, usize::MAX, keep)).await?;
         gaps.iter()
             .filter(|gap| !known_gaps.contains(*gap))
-            .for_each(|gap| print_gap(gap));
+            .for_each(|gap| print_gap(gap.sentence()));
         known_gaps = gaps;
 
         // Deduplicate by event ID, because every node records its own copy of an automatic event. Records

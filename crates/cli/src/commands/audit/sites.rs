@@ -12,7 +12,7 @@ use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::floor::require_floor;
-use crate::output::report::RETIRED_SITE;
+use crate::gap::Gap;
 use crate::session::Session;
 
 /// A region's own site, or a witness.
@@ -116,11 +116,9 @@ impl Sites {
         None
     }
 
-    /// Returns a sentence for each retired site, whose records no search covers.
-    pub(crate) fn retired_gaps(&self) -> impl Iterator<Item = String> {
-        self.retired.iter().map(|name| {
-            format!("{RETIRED_SITE} {name} was not searched: read its archive with `kmsctl audit search --archive`")
-        })
+    /// Returns a gap for each retired site, whose records no search covers.
+    pub(crate) fn retired_gaps(&self) -> impl Iterator<Item = Gap> {
+        self.retired.iter().map(|name| Gap::retired_site(name))
     }
 
     pub(crate) fn selected(&self) -> &Site {

@@ -12,6 +12,7 @@ use crate::commands::audit::sites::Sites;
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::json;
 use crate::output::Column;
 use crate::output::report::{Report, ReportArgs};
@@ -78,7 +79,7 @@ struct Listing<'a> {
     sites: Vec<(&'a str, &'a Connection)>,
     account: Option<String>,
     report: Report<'a>,
-    gaps: BTreeSet<String>,
+    gaps: BTreeSet<Gap>,
     /// The regions that the sites have named so far.
     regions: BTreeSet<String>,
 }
@@ -125,7 +126,7 @@ impl Listing<'_> {
                 Err(failure @ Failure::Local { .. }) => return Err(failure),
                 Err(failure) => {
                     self.gaps
-                        .insert(format!("keys of {region} are missing: {failure}"));
+                        .insert(Gap::new(format!("keys of {region} are missing: {failure}")));
                 }
             }
             listed.insert(region);
@@ -146,7 +147,7 @@ impl Listing<'_> {
             };
             let page = self.fetch(request).await?;
             self.report.rows(&Vec::from_iter(page.keys.iter().map(row)))?;
-            self.gaps.extend(page.gaps);
+            self.gaps.extend(page.gaps.into_iter().map(Gap::new));
 
             marker = page.next_marker;
             if marker.is_none() {

@@ -6,6 +6,7 @@ use kms_proto::admin::v1::{AccessKey, ListBlocksRequest};
 
 use crate::commands::access::access_keys::list_all;
 use crate::commands::audit::sites::{Sites, reason};
+use crate::gap::Gap;
 
 pub(super) struct KnownKeys {
     /// The newest copy of each access key.
@@ -15,7 +16,7 @@ pub(super) struct KnownKeys {
 }
 
 impl KnownKeys {
-    pub(super) async fn fetch(sites: &Sites, gaps: &mut BTreeSet<String>) -> Self {
+    pub(super) async fn fetch(sites: &Sites, gaps: &mut BTreeSet<Gap>) -> Self {
         let mut copies = Vec::new();
         let mut blocked: Option<BTreeSet<String>> = None;
         for (site, nodes) in sites.responding().filter(|(site, _)| !site.is_witness) {
@@ -31,11 +32,11 @@ impl KnownKeys {
                         .retain(|who| here.contains(who));
                 }
                 Err(failure) => {
-                    gaps.insert(format!(
+                    gaps.insert(Gap::new(format!(
                         "the access keys of {} are unknown: {}",
                         site.name,
                         reason(&failure)
-                    ));
+                    )));
                 }
             }
         }

@@ -20,7 +20,7 @@ use crate::commands::audit::record::Record;
 use crate::commands::audit::sites::{Sites, reason};
 use crate::commands::audit::target::{Scope, Target};
 use crate::failure::Failure;
-use crate::output::report::are_lasting;
+use crate::gap::Gap;
 
 /// The most records that are counted for one credential. Beyond them, only its changes are followed.
 const RECORDS_MAX: usize = 100_000;
@@ -41,7 +41,7 @@ const CLOCK_SKEW_MS: u64 = 300_000;
 #[derive(Default)]
 pub(super) struct Trace {
     found: BTreeMap<(Kind, String), Descendant>,
-    pub(super) gaps: BTreeSet<String>,
+    pub(super) gaps: BTreeSet<Gap>,
     /// The descendants whose records have not been searched yet.
     pending: VecDeque<(Kind, String)>,
     row_counts: BTreeMap<Kind, usize>,
@@ -64,7 +64,7 @@ impl Trace {
                 let gap = format!(
                     "only the calls of {FURTHER_SEARCHES_MAX} grantees and sessions were followed: pass --since"
                 );
-                trace.gaps.insert(gap);
+                trace.gaps.insert(Gap::new(gap));
                 continue;
             }
             Box::pin(trace.read_records(sites, &name, since_ms)).await?;
@@ -73,17 +73,17 @@ impl Trace {
         trace.set_statuses(&known.blocked);
         Box::pin(trace.find_grants(sites)).await;
         if !known.keys.contains_key(leak.id) {
-            trace.gaps.insert(format!(
+            trace.gaps.insert(Gap::new(format!(
                 "no site that responds has the access key {}: check the ID",
                 leak.id
-            ));
+            )));
         }
         Ok(trace)
     }
 
     /// Whether nothing is missing but the archives of retired sites.
     pub(super) fn is_complete(&self) -> bool {
-        are_lasting(&self.gaps)
+        self.gaps.iter().all(Gap::is_lasting)
     }
 
     pub(super) fn descendants(&self) -> impl Iterator<Item = &Descendant> {
@@ -114,8 +114,9 @@ impl Trace {
     fn add_within_limit(&mut self, kind: Kind, id: &str) -> Option<&mut Descendant> {
         let is_full = self.row_counts.get(&kind).is_some_and(|count| *count >= ROWS_MAX);
         if is_full && !self.found.contains_key(&(kind, id.to_owned())) {
-            self.gaps
-                .insert(format!("only {ROWS_MAX} sessions and as many changes are listed"));
+            self.gaps.insert(Gap::new(format!(
+                "only {ROWS_MAX} sessions and as many changes are listed"
+            )));
             return None;
         }
         Some(self.add(kind, id))
@@ -213,10 +214,10 @@ impl Trace {
             self.gaps.extend(search.into_gaps());
 
             let Some(unread_ms) = unread_ms else { break };
-            self.gaps.insert(format!(
+            self.gaps.insert(Gap::new(format!(
                 "up to {}, only the changes of {subject} are counted",
                 time(unread_ms)
-            ));
+            )));
             filter.to = Some(timestamp(unread_ms));
             filter.read_only = Some(false);
         }
@@ -415,11 +416,11 @@ impl Trace {
                     }
                     Err(failure) => {
                         is_certain = false;
-                        self.gaps.insert(format!(
+                        self.gaps.insert(Gap::new(format!(
                             "the grants of {} are unknown: {}",
                             site.name,
                             reason(&failure)
-                        ));
+                        )));
                         break;
                     }
                 }

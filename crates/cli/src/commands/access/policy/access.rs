@@ -12,6 +12,7 @@ use self::merge::Merge;
 use self::row::{EncodedRow, decode};
 use crate::commands::audit::sites::Sites;
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::output::report::{Report, ReportArgs};
 use crate::output::{Column, Format, print_stderr};
 use crate::session::Session;
@@ -111,9 +112,9 @@ impl Question {
         let mut gaps = merge.gaps().to_vec();
         if rows.len() > CONSOLE_ROWS_MAX {
             rows.truncate(CONSOLE_ROWS_MAX);
-            gaps.push(format!(
+            gaps.push(Gap::new(format!(
                 "only the first {CONSOLE_ROWS_MAX} rows are included: `kmsctl policy access` lists all"
-            ));
+            )));
         }
         Ok(json!({ "Access": decode(&rows)?, "Sites": merge.complete_sites(), "Gaps": gaps }))
     }

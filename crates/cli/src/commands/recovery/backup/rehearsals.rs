@@ -10,6 +10,7 @@ use crate::commands::audit::merged::MergedSearch;
 use crate::commands::audit::sites::Sites;
 use crate::commands::audit::target::{Scope, Target};
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::output::Column;
 use crate::output::report::{Report, ReportArgs};
 use crate::parse;
@@ -89,7 +90,7 @@ pub(crate) async fn newest(session: &Session, limit: u32) -> Result<Value, Failu
 /// The newest rehearsals.
 struct History {
     rows: Vec<Value>,
-    gaps: Vec<String>,
+    gaps: Vec<Gap>,
     is_truncated: bool,
 }
 

@@ -12,6 +12,7 @@ use super::row::{EncodedRow, Page, position_of};
 use crate::commands::audit::sites::{Sites, reason};
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::gap::Gap;
 use crate::session::Session;
 
 /// A page exceeds its usual size by the rows of one principal, which can have many conditions.
@@ -33,7 +34,7 @@ pub(super) struct Merge<'s> {
     /// The sites that have more pages.
     reading: Vec<Site<'s>>,
     complete: Vec<String>,
-    gaps: Vec<String>,
+    gaps: Vec<Gap>,
     /// The rows at each position, with the sites that have listed them.
     waiting: BTreeMap<String, Vec<EncodedRow>>,
 }
@@ -81,7 +82,9 @@ impl<'s> Merge<'s> {
             _ if has_answer => Ok(merge),
             Some(failure) if merge.gaps.is_empty() => Err(failure),
             // A missing site may have the key, so this is not the same as its absence.
-            _ => Err(Failure::Unanswered(merge.gaps)),
+            _ => Err(Failure::Unanswered(
+                merge.gaps.iter().map(Gap::to_string).collect(),
+            )),
         }
     }
 
@@ -160,7 +163,7 @@ impl<'s> Merge<'s> {
         sites
     }
 
-    pub(super) fn gaps(&self) -> &[String] {
+    pub(super) fn gaps(&self) -> &[Gap] {
         &self.gaps
     }
 
@@ -213,9 +216,9 @@ impl<'s> Merge<'s> {
     }
 
     fn add_gap(&mut self, site: &str, reason: &str) {
-        self.gaps.push(format!(
+        self.gaps.push(Gap::new(format!(
             "{site} has not answered, so keys and changes that only it has are missing: {reason}"
-        ));
+        )));
     }
 }
 
