@@ -6,29 +6,22 @@
 //! 2. If the request is a retry, return its cached reply.
 //! 3. Reject the proposal if its guard is stale.
 //! 4. Call the command's handler, which reads the state and returns the changes.
-//! 5. Write those changes in one step.
+//! 5. Run the passes of `apply/passes.rs`, which complete those changes or reject the command.
+//! 6. If the proposal has a caller and a request id, add its reply to the cache.
+//! 7. Write all changes in one step.
+
+mod passes;
 
 use crate::commands::dispatch::dispatch;
-use crate::commands::kmip::request_dropped_replicas;
-use crate::commands::protection::keep_protected;
-use crate::commands::recovery::merged_changes::record_merged_changes;
-use crate::commands::recovery::settle_rolled_back::remove_repeated_changes;
 use crate::limits::{ANSWERS_PER_PRINCIPAL_MAX, OPERATION_NAME_BYTES_MAX, REQUEST_ID_BYTES_MAX};
 use crate::model::identity::IdentityId;
 use crate::model::key::{Key, KeyName};
 use crate::model::multi_region::MultiRegion;
 use crate::model::rows::{Answer, Row, RowKey};
-use crate::multi_region::edits::record_edits;
-use crate::multi_region::grants::queue::queue_changed_grants;
-use crate::multi_region::grants::senders::record_former_primaries;
-use crate::multi_region::keys::deletions::restart_waiting_periods;
-use crate::multi_region::keys::kmip::release_confirmed_objects;
 use crate::multi_region::keys::linking::keep_linked;
-use crate::multi_region::outbox::ship_awaited_first;
-use crate::multi_region::parcel_queue::queue_for_recipients;
-use crate::rules::backup::track_waiting_materials;
 use crate::vocabulary::Principal;
 use crate::{Applied, Changes, Command, Guard, KmsError, Proposal, Reply, RequestKey, State};
+use passes::run_passes;
 use std::sync::Arc;
 
 /// Maximum number of cached replies that one command evicts, so that lowering the cache limit cannot make a
@@ -155,21 +148,7 @@ impl State {
         }
 
         let (reply, mut changes) = dispatch(self, proposal)?;
-        self.check_strands_no_key(&changes)?;
-        keep_linked(self, &proposal.command, &mut changes)?;
-        request_dropped_replicas(self, log_index, &mut changes);
-        keep_protected(self, log_index, &proposal.command, &mut changes);
-        restart_waiting_periods(self, &mut changes);
-        remove_repeated_changes(self, &mut changes);
-        record_former_primaries(self, &mut changes);
-        queue_changed_grants(self, &mut changes);
-        release_confirmed_objects(self, &mut changes);
-        record_edits(self, &proposal.command, &mut changes);
-        changes.start_authz_revisions_at(log_index, |key| self.key(key).is_none());
-        track_waiting_materials(self, log_index, &mut changes);
-        record_merged_changes(self, proposal, &mut changes);
-        queue_for_recipients(self, log_index, proposal, &mut changes);
-        ship_awaited_first(self, proposal, &mut changes);
+        run_passes(self, log_index, proposal, &mut changes)?;
 
         if let Some((principal, request)) = caller {
             self.remember(&mut changes, log_index, principal, request, &reply);
