@@ -16,4 +16,5 @@ mod operations;
 mod problems;
 mod skips;
 mod terms;
+mod trusted_core;
 mod versions;
