@@ -1,4 +1,5 @@
-//! The values of two-person approval: the requests that nodes return, and the approvals that `kmsctl` sends.
+//! The values of two-person approval: the requests that nodes return, the approvals that `kmsctl` sends, and
+//! the instructions for break-glass.
 
 use tonic::metadata::AsciiMetadataValue;
 
@@ -39,4 +40,12 @@ pub(crate) fn parse(text: &str) -> Result<AsciiMetadataValue, String> {
         }
         _ => Err("expected the approval that `kmsctl approve` prints for a request code".to_owned()),
     }
+}
+
+/// The instructions for the first of the two operators that break-glass requires.
+pub(crate) fn approval_instructions(approval: &str) -> String {
+    format!(
+        "Nothing has changed yet. A second operator must repeat the command within 15 minutes with:\n\n  \
+         --break-glass {approval}"
+    )
 }

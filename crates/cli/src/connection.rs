@@ -41,7 +41,6 @@ use self::homes::Homes;
 use self::rpc::{CREATE_BACKUP, Method};
 use crate::config::Context;
 use crate::failure::Failure;
-use crate::output::print_stderr;
 
 /// The gRPC metadata key of the request id.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
@@ -266,8 +265,13 @@ impl Connection {
     }
 
     /// Sends a change whose duration grows with the region, as with [`Repeat::Unsafe`]. Each time that the node reports
-    /// progress instead of a result, it prints the report and repeats the call with a new time limit.
-    pub(crate) async fn call_with_progress<Q: Rpc>(&self, request: Q) -> Result<Q::Response, Failure> {
+    /// progress instead of a result, it passes the report to `on_progress`, and repeats the call with a new
+    /// time limit.
+    pub(crate) async fn call_with_progress<Q: Rpc>(
+        &self,
+        request: Q,
+        mut on_progress: impl FnMut(&str),
+    ) -> Result<Q::Response, Failure> {
         let method = Method {
             repeat: Repeat::Unsafe,
             ..Q::METHOD
@@ -278,7 +282,7 @@ impl Connection {
         loop {
             match self.send_unary(&call).await {
                 Err(Failure::Service { details, message, .. }) if details.has_cause(CAUSE_IN_PROGRESS) => {
-                    print_stderr(&message)
+                    on_progress(&message);
                 }
                 result => return result,
             }

@@ -487,6 +487,11 @@ fn advice_for_unknown_outcome(repeat: Repeat, invocation_id: &str) -> String {
     )
 }
 
+/// Reports an error of `kms_setup`, with its causes, as a usage error.
+pub(crate) fn usage(error: impl std::fmt::Display) -> Failure {
+    Failure::Usage(format!("{error:#}"))
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::HashMap;

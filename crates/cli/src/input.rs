@@ -1,9 +1,9 @@
-//! Size limits and error messages for input files. Inputs are checked before the request is sent, so that the
-//! error can name the file.
+//! Size limits, checks and error messages for input files and folders. Inputs are checked before the request
+//! is sent, so that the error can name the file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 
 /// The expected content of an input file.
 pub(crate) struct Input {
@@ -107,3 +107,25 @@ pub(crate) const PUBLIC_KEY: Input = Input {
     bytes_max: 16_384,
     ..Input::blob("a public key")
 };
+
+/// Checks that `--out` names a folder, as that of `kmsctl setup` is.
+pub(crate) fn check_out(out: &Path) -> Result<(), Failure> {
+    if out.is_dir() {
+        return Ok(());
+    }
+    Err(usage(format!(
+        "{} is not a folder. Pass the output folder of `kmsctl setup` to --out",
+        out.display()
+    )))
+}
+
+/// Reads a policy file, if a path is given.
+pub(crate) fn read_policy(path: Option<&PathBuf>) -> Result<Option<String>, Failure> {
+    path.map(|path| {
+        kms_text::read(path).map_err(Failure::local(format!(
+            "cannot read the policy {}",
+            path.display()
+        )))
+    })
+    .transpose()
+}

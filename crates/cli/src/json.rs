@@ -269,7 +269,8 @@ mod tests {
         let members = messages.flat_map(|message| message.fields().collect::<Vec<_>>());
         let members: BTreeSet<String> = members.map(|field| member_name(&field)).collect();
         let mut shown = 0;
-        let mut folders = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands")];
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let mut folders = vec![source.join("commands"), source.join("output")];
         while let Some(folder) = folders.pop() {
             for entry in fs::read_dir(folder).unwrap() {
                 let path = entry.unwrap().path();

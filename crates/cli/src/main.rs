@@ -2,11 +2,13 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod actions;
 mod approval;
 mod arguments;
 mod aws_profiles;
 mod blob_output;
 mod commands;
+mod comparison;
 mod config;
 mod confirm;
 mod connection;
@@ -17,6 +19,7 @@ mod gap;
 mod input;
 mod json;
 mod key_file;
+mod node_status;
 mod options;
 mod output;
 mod output_file;
@@ -24,7 +27,11 @@ mod pages;
 mod parse;
 mod payload;
 mod progress;
+mod rotation;
+mod secrets;
 mod session;
+mod sites;
+mod warnings;
 
 use std::process;
 
@@ -76,7 +83,10 @@ fn error_summary(error: &clap::Error) -> String {
 
 /// Runs a command that needs the configuration.
 fn run(options: Options, command: &Command) -> Result<(), Failure> {
-    block_on(commands::run(&Session::open(options)?, command))
+    block_on(commands::run(
+        &Session::open(options, output::print_stderr)?,
+        command,
+    ))
 }
 
 /// Prints the error or the dry-run result of a command, if any, and returns the exit code.

@@ -47,3 +47,12 @@ pub(crate) struct Options {
     #[arg(long = "approval", global = true, value_parser = approval::parse, value_name = "TOKEN")]
     pub(crate) approvals: Vec<AsciiMetadataValue>,
 }
+
+impl Options {
+    /// Returns whether the options select a region or a node, for a command that acts on a whole
+    /// installation. A context from the environment is meant for other commands, so it is ignored.
+    pub(crate) fn has_target(&self) -> bool {
+        let has_context = self.context.is_some() && self.context != std::env::var("KMSCTL_CONTEXT").ok();
+        has_context || self.endpoint.is_some()
+    }
+}

@@ -1,7 +1,15 @@
 //! Prints results as tables or JSON. Tables are built from the JSON value, so that they never show data that
 //! the JSON lacks.
 
+pub(crate) mod keys;
+pub(crate) mod lost_revocations;
+pub(crate) mod nodes;
+pub(crate) mod notices;
 pub(crate) mod report;
+pub(crate) mod restored_access;
+pub(crate) mod rolled_back;
+pub(crate) mod status;
+pub(crate) mod trails;
 
 use std::borrow::Cow;
 use std::ffi::OsString;

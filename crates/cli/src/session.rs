@@ -35,11 +35,14 @@ pub(crate) struct Session {
     config: Config,
     /// The access key to use instead of the one in the environment.
     credentials: Option<Credentials>,
+    /// Receives a note when another region first serves a call in place of the selected one.
+    on_note: fn(&str),
 }
 
 impl Session {
-    /// Reads the configuration file that the options name, or the default one.
-    pub(crate) fn open(options: Options) -> Result<Self, Failure> {
+    /// Reads the configuration file that the options name, or the default one. `on_note` receives a line when
+    /// another region first serves a call in place of the selected one.
+    pub(crate) fn open(options: Options, on_note: fn(&str)) -> Result<Self, Failure> {
         let config_path = match &options.config {
             Some(path) => path.clone(),
             None => config::default_path()?,
@@ -50,6 +53,7 @@ impl Session {
             config_path,
             config,
             credentials: None,
+            on_note,
         })
     }
 
@@ -233,10 +237,11 @@ impl Session {
         self.admin_at(region, context, None, timeout).ok()
     }
 
-    /// Has the connection print `note` when it first serves a call.
+    /// Has the connection report `note` when it first serves a call.
     fn noted(&self, connection: Connection, note: String) -> Connection {
+        let on_note = self.on_note;
         match self.format() {
-            Format::Table => connection.with_note(note),
+            Format::Table => connection.on_first_success(move || on_note(&note)),
             // Programs parse standard error as the JSON of a failure.
             Format::Json => connection,
         }

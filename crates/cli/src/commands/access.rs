@@ -5,6 +5,6 @@ pub(crate) mod accounts;
 pub(crate) mod blocks;
 pub(crate) mod grants;
 pub(crate) mod iam;
-pub(crate) mod leak;
+mod leak;
 pub(crate) mod policy;
 pub(crate) mod simulate;

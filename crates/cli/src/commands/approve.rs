@@ -1,7 +1,7 @@
-//! `kmsctl approve`, and the collection of request codes for commands that change several regions.
+//! `kmsctl approve`: approves the requests of another operator.
 
 use clap::Args;
-use kms_proto::admin::v1::{ApproveRequest, ApproveResponse, CheckApprovalRequest};
+use kms_proto::admin::v1::{ApproveRequest, ApproveResponse};
 use kms_proto::admin_access::region_of_request_code;
 use serde_json::{Value, json};
 
@@ -83,22 +83,4 @@ async fn send(connection: &Connection, code: &str, dry_run: bool) -> Result<Appr
         dry_run,
     };
     connection.call_with(Repeat::Reads, request).await
-}
-
-/// Fails with the request codes of all `calls` that lack an approval, so that a command can stop before it has
-/// changed any region.
-pub(crate) async fn check_all(calls: Vec<(&Connection, CheckApprovalRequest)>) -> Result<(), Failure> {
-    let mut missing = Vec::new();
-    for (connection, request) in calls {
-        match connection.call(request).await {
-            Ok(_) => {}
-            Err(Failure::ApprovalRequired(requests)) => missing.extend(requests),
-            Err(failure) => return Err(failure),
-        }
-    }
-    if missing.is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::ApprovalRequired(missing))
-    }
 }

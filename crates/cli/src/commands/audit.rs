@@ -1,40 +1,25 @@
 //! `kmsctl audit`: searches, follows, exports and verifies audit trails.
 
-pub(crate) mod archive;
-pub(crate) mod checking;
-pub(crate) mod copying;
+mod archive;
+mod checking;
 mod listing;
-pub(crate) mod revocations;
-
-// The search of all sites, which the report on a leak uses too.
-pub(crate) mod activity;
-pub(crate) mod merged;
-pub(crate) mod record;
-pub(crate) mod searching;
-pub(crate) mod sites;
-pub(crate) mod target;
+mod searching;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1::AuditFilter;
 use kms_trail::{Query, Term};
 use prost_types::Timestamp;
 
+use crate::actions::audit::ms_of;
+use crate::actions::audit::target::Scope;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::parse;
 use crate::session::{Session, block_on};
+use crate::sites::peers::Sites;
 use listing::{Listing, ListingArgs};
-use sites::Sites;
-use target::Scope;
-
-/// The request timeout. It is long because a node reads files and may query the other nodes.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The maximum size of one response, in bytes.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The number of events that a search shows by default.
 const EVENTS_DEFAULT: usize = 100;
@@ -81,7 +66,7 @@ Examples:
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
         #[command(flatten)]
-        sources: checking::Sources,
+        sources: checking::SourceArgs,
     },
     /// Acknowledge that the trails of former nodes were lost, so that `verify` succeeds again
     AcknowledgeLoss {
@@ -92,7 +77,7 @@ Examples:
         #[arg(long, value_name = "TEXT")]
         reason: String,
         #[command(flatten)]
-        sources: checking::Sources,
+        sources: checking::SourceArgs,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
@@ -142,7 +127,7 @@ pub(crate) struct Verify {
     #[arg(value_parser = parse::time_or_age)]
     since: Option<Timestamp>,
     #[command(flatten)]
-    sources: checking::Sources,
+    sources: checking::SourceArgs,
 }
 
 /// The options that select audit events.
@@ -219,8 +204,8 @@ impl AuditCommand {
                 reason,
                 sources,
                 yes,
-            } => checking::acknowledge_loss(session, sources, nodes, reason, *yes).await,
-            Self::Export { out, sources } => checking::export(session, sources, out).await,
+            } => checking::acknowledge_loss(session, &sources.selected(), nodes, reason, *yes).await,
+            Self::Export { out, sources } => checking::export(session, &sources.selected(), out).await,
         }
     }
 }
@@ -253,8 +238,8 @@ impl Search {
         let criteria = self.criteria.resolve_alias(session).await?;
         let query = Query {
             terms: criteria.terms(),
-            from_ms: self.criteria.since.map_or(0, archive::ms_of),
-            to_ms: self.until.map_or(u64::MAX, archive::ms_of),
+            from_ms: self.criteria.since.map_or(0, ms_of),
+            to_ms: self.until.map_or(u64::MAX, ms_of),
             before: u64::MAX,
             limit: self.limit(),
             bytes_max: usize::MAX,
@@ -276,7 +261,7 @@ impl Search {
 impl Verify {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         if self.files.is_empty() && !self.archive.is_selected() {
-            return checking::verify_region(session, &self.sources).await;
+            return checking::verify_region(session, &self.sources.selected()).await;
         }
         Box::pin(self.run_on_stored(session.format(), Some(session))).await
     }
@@ -285,12 +270,19 @@ impl Verify {
     async fn run_on_stored(&self, format: Format, session: Option<&Session>) -> Result<(), Failure> {
         if self.files.is_empty() {
             let source = self.archive.open(session)?;
-            let since_ms = self.since.map_or(0, archive::ms_of);
-            return archive::verify(&source, &self.signed_by, since_ms, &self.sources, format).await;
+            let since_ms = self.since.map_or(0, ms_of);
+            return archive::verify(
+                &source,
+                &self.signed_by,
+                since_ms,
+                &self.sources.selected(),
+                format,
+            )
+            .await;
         }
         match self.signed_by.as_slice() {
-            [] => checking::verify_files(format, &self.files, None, &self.sources),
-            [key] => checking::verify_files(format, &self.files, Some(key), &self.sources),
+            [] => checking::verify_files(format, &self.files, None, &self.sources.selected()),
+            [key] => checking::verify_files(format, &self.files, Some(key), &self.sources.selected()),
             _ => Err(Failure::Usage(
                 "files take only one --signed-by: name the region's newest key".to_owned(),
             )),

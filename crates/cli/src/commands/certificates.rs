@@ -5,15 +5,15 @@ mod list;
 mod renew;
 mod revoke;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use kms_setup::signer::Signer;
 use kms_setup::topology::Topology;
 use serde_json::{Value, json};
 
-use super::setup::{has_target_options, usage};
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
+use crate::input::check_out;
 use crate::options::Options;
 use crate::output::{self, Format};
 use crate::session::{Session, block_on};
@@ -35,8 +35,8 @@ impl CertificatesCommand {
     /// Runs the command. It must not be called from within an async runtime.
     pub(crate) fn run(&self, options: &Options) -> Result<(), Failure> {
         match self {
-            Self::List(list) => block_on(list.run(&Session::open(options.clone())?)),
-            _ if has_target_options(options) => Err(usage(
+            Self::List(list) => block_on(list.run(&Session::open(options.clone(), output::print_stderr)?)),
+            _ if options.has_target() => Err(usage(
                 "this command works from the topology, so it takes no --context or --endpoint",
             )),
             Self::Renew(renew) => block_on(renew.run(options)),
@@ -77,16 +77,6 @@ impl SetupFiles {
             keeps_copies: true,
         })
     }
-}
-
-pub(super) fn check_out(out: &Path) -> Result<(), Failure> {
-    if out.is_dir() {
-        return Ok(());
-    }
-    Err(usage(format!(
-        "{} is not a folder. Pass the output folder of `kmsctl setup` to --out",
-        out.display()
-    )))
 }
 
 /// Arguments of `kmsctl certificates issue`.

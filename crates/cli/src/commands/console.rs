@@ -10,6 +10,7 @@ mod confirmation;
 mod monitor;
 mod reads;
 mod role;
+mod search;
 mod server;
 mod sign_in;
 mod terminal;
@@ -87,7 +88,7 @@ impl Console {
             sessions,
             sign_in: RefCell::default(),
             confirmations: Confirmations::new(lines.is_some()),
-            monitor: Monitor::new(Session::open(session.options().clone())?),
+            monitor: Monitor::new(Session::open(session.options().clone(), output::print_stderr)?),
         });
 
         let link = state.new_link();
@@ -174,7 +175,10 @@ fn open_sessions(session: &Session) -> Result<BTreeMap<String, Rc<Session>>, Fai
             context: Some(name.clone()),
             ..session.options().clone()
         };
-        Ok((name.clone(), Rc::new(Session::open(options)?)))
+        Ok((
+            name.clone(),
+            Rc::new(Session::open(options, output::print_stderr)?),
+        ))
     };
     contexts.keys().map(open).collect()
 }

@@ -10,12 +10,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use kms_proto::admin::v1::{RegionStatusRequest, RegionStatusResponse};
+use kms_proto::admin::v1::RegionStatusResponse;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::{query_node, require_site};
 use crate::{output, output_file};
 use pause::PauseTarget;
 use plan::Plan;
@@ -81,7 +82,7 @@ impl MigrateCommand {
         match self {
             Self::Plan { out, from, from_ca } => {
                 output_file::require_absent(out)?;
-                let region = region_status(&session.admin(TIMEOUT)?).await?.region;
+                let region = query_node(&session.admin(TIMEOUT)?).await?.region;
                 let plan = source::read(&region, from.as_deref(), from_ca.as_deref()).await?;
                 plan.write(out)?;
                 output::print_stderr(&format!("Wrote {}.", out.display()));
@@ -93,10 +94,6 @@ impl MigrateCommand {
             Self::Resume(target) => target.resume(session).await,
         }
     }
-}
-
-async fn region_status(admin: &Connection) -> Result<RegionStatusResponse, Failure> {
-    admin.call(RegionStatusRequest::default()).await
 }
 
 /// Returns the names of the regions that stand in for the node's region.
@@ -114,23 +111,8 @@ async fn connect_to_stand_in(
     name: &str,
 ) -> Result<Connection, Failure> {
     let admin = session.admin_of(name, TIMEOUT)?;
-    let found = region_status(&admin).await?;
-    if found.cluster != node.cluster || found.region != name {
-        return Err(Failure::Usage(format!(
-            "that context belongs to {} of {}",
-            found.region, found.cluster
-        )));
-    }
+    require_site(&admin, &node.cluster, name).await?;
     Ok(admin)
-}
-
-/// Returns the accounts for which a node reads through, each as `ACCOUNT in REGION`.
-pub(crate) async fn previous_services(admin: &Connection) -> Result<Vec<String>, Failure> {
-    Ok(region_status(admin)
-        .await?
-        .health
-        .unwrap_or_default()
-        .previous_kms)
 }
 
 /// Reports the progress of a long step on standard error.

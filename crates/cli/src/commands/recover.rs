@@ -1,30 +1,21 @@
-//! `kmsctl recover`: shows the plan of `kms-diagnosis`, and carries it out.
-//!
-//! The command keeps no state of its own. It takes one step, queries all nodes, and plans again.
+//! `kmsctl recover`: shows the plan of `kms-diagnosis`, and carries it out after a confirmation.
 
-mod decisions;
-mod nodes;
-mod regions;
-mod run;
-mod sites;
+mod terminal;
+
+use std::collections::BTreeSet;
 
 use clap::{Args, ValueEnum};
-use kms_diagnosis::{Action, Report, Severity, Step};
+use kms_diagnosis::{Action, Decision, Severity, Step};
 use serde_json::json;
-use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
-use super::seal::secrets::SecretArgs;
-use super::status;
+use self::terminal::Terminal;
+use crate::actions::recover::{Choices, Recovery, settled_status};
+use crate::confirm::confirm;
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, status};
+use crate::secrets::SecretArgs;
 use crate::session::Session;
-use run::Recovery;
-
-/// How long the problems that a finished recovery leaves may take to disappear. Some checks run only every 30 seconds.
-const SETTLING_MAX: Duration = Duration::from_secs(45);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+use crate::sites::survey::Survey;
 
 const AFTER_HELP: &str = "\
 It replaces a node, restores a site or a witness, fails over and fails back. Start every node first, with an
@@ -94,14 +85,18 @@ impl Recover {
             ));
         }
 
-        let mut recovery = Recovery::new(self, session);
-        let plan = Box::pin(recovery.show_plan()).await?;
+        let survey = Box::pin(Survey::take(session)).await?;
+        let plan = &survey.plan;
+        say(session, &describe_plan(&survey))?;
+
+        let mut recovery = Recovery::new(session, self.choices(), Terminal::new(self, session, &survey));
         if self.dry_run {
+            Box::pin(recovery.inspect_sources(&survey)).await?;
             let value = json!({ "Plan": plan, "Sources": recovery.sources });
             return print_json(session, &value);
         }
 
-        let outcome = Box::pin(recovery.carry_out(&plan)).await;
+        let outcome = Box::pin(self.carry_out(&mut recovery, plan)).await;
         let has_finished = outcome.is_ok() && !recovery.done.is_empty();
         let (time, report) = Box::pin(settled_status(session, has_finished)).await?;
         let value = json!({
@@ -114,24 +109,54 @@ impl Recover {
         print_json(session, &value)?;
         outcome?;
 
-        say(session, &format!("\n{}", status::render::report(&report)))?;
+        say(session, &format!("\n{}", status::report(&report)))?;
         match report.severity {
             Severity::Failing => Err(Failure::Unhealthy),
             Severity::Ok | Severity::Warning => Ok(()),
         }
     }
+
+    fn choices(&self) -> Choices {
+        Choices {
+            reason: self.reason.clone(),
+            break_glass: self.break_glass.clone(),
+            adopts_returned_values: self.keep_disputed == Some(Values::Returned),
+        }
+    }
+
+    /// Has the plan confirmed, and carries it out. A plan that only a person can carry out needs neither.
+    async fn carry_out(
+        &self,
+        recovery: &mut Recovery<'_, Terminal<'_>>,
+        shown: &[Step],
+    ) -> Result<(), Failure> {
+        if shown.iter().all(|step| step.action == Action::ByHand) {
+            return Ok(());
+        }
+        let options: BTreeSet<&str> = shown
+            .iter()
+            .filter_map(|step| step.decision)
+            .map(Decision::option)
+            .collect();
+        let mut question = "The plan above will be carried out.".to_owned();
+        if !options.is_empty() {
+            question += &format!(
+                " Its decisions are separate: {}.",
+                Vec::from_iter(options).join(", ")
+            );
+        }
+        confirm(&question, self.yes)?;
+        recovery.carry_out(shown).await
+    }
 }
 
-/// Returns the status. After a recovery, it gives the nodes' periodic checks time to notice that.
-async fn settled_status(session: &Session, waits: bool) -> Result<(String, Report), Failure> {
-    let deadline = Instant::now() + SETTLING_MAX;
-    loop {
-        let (time, report) = status::check(session).await?;
-        let needs_person = report.plan.iter().any(|step| step.action == Action::ByHand);
-        if !waits || report.severity != Severity::Failing || needs_person || Instant::now() >= deadline {
-            return Ok((time, report));
-        }
-        sleep(POLL_INTERVAL).await;
+fn describe_plan(survey: &Survey) -> String {
+    if !survey.plan.is_empty() {
+        format!("{}\n", status::plan(&survey.plan))
+    } else if survey.sites.iter().all(|site| !site.nodes.is_empty()) {
+        "There is nothing to recover.".to_owned()
+    } else {
+        "Some regions could not be queried. The others have nothing to recover.".to_owned()
     }
 }
 
@@ -148,9 +173,4 @@ fn print_json(session: &Session, value: &serde_json::Value) -> Result<(), Failur
         Format::Table => Ok(()),
         Format::Json => output::print(Format::Json, value, String::new),
     }
-}
-
-/// Whether two steps recover the same region.
-fn share_region(one: &Step, other: &Step) -> bool {
-    (&one.cluster, &one.region) == (&other.cluster, &other.region)
 }

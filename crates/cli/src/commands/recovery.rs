@@ -2,14 +2,12 @@
 
 pub(crate) mod backup;
 pub(crate) mod council;
-pub(crate) mod disputes;
-pub(crate) mod drill;
-pub(crate) mod failback;
+mod disputes;
+mod drill;
+mod failback;
 pub(crate) mod failover;
-pub(crate) mod lost_revocations;
-pub(crate) mod readiness;
-pub(crate) mod refound;
-pub(crate) mod restored_access;
+mod lost_revocations;
+mod readiness;
+mod refound;
 mod review;
 mod suspension;
-pub(crate) mod unfence;

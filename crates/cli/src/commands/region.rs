@@ -1,12 +1,13 @@
 //! `kmsctl region`: manages a region's nodes and its pairing with other regions.
 
 mod bootstrap;
-pub(super) mod hierarchy;
+mod hierarchy;
 mod narrow;
 mod nodes;
 mod pair;
-pub(super) mod restart;
-pub(super) mod status;
+mod restart;
+mod status;
+mod unfence;
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use kms_proto::admin::v1::NodeAddress;
 
 use crate::failure::Failure;
 use crate::parse;
+use crate::rotation::progress::Patience;
 use crate::session::Session;
 
 /// The time limit for requests that wait for nodes to catch up.
@@ -109,7 +111,7 @@ what the region writes afterwards. Without this command, the region raises the l
         yes: bool,
     },
     /// Let a fenced (restored or rolled-back) region use its keys again
-    Unfence(super::recovery::unfence::Unfence),
+    Unfence(unfence::Unfence),
     /// Take a snapshot and purge the Raft log on every running node, or only on --endpoint
     Snapshot,
     /// List the wrapping keys, which encrypt key material at rest
@@ -121,7 +123,7 @@ what the region writes afterwards. Without this command, the region raises the l
     /// End the sessions from before the last wrapping key rotation, so that the old keys can retire
     EndSessions {
         #[command(flatten)]
-        patience: hierarchy::progress::Patience,
+        patience: Patience,
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,

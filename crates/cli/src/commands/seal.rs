@@ -4,13 +4,12 @@
 //! every node of the context, and can be repeated after a partial failure.
 
 mod add;
-pub(super) mod nodes;
+mod outcomes;
 mod remove;
-pub(super) mod rotate;
-pub(super) mod secrets;
+mod rotate;
 mod status;
 mod test;
-pub(super) mod unseal;
+mod unseal;
 
 use clap::Subcommand;
 

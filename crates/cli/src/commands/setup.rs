@@ -1,16 +1,15 @@
 //! `kmsctl setup` generates an installation's files from a topology file. `kmsctl setup apply` then takes the
 //! started nodes to a working installation. Neither uses `kmsctl.toml`, which is one of the generated files.
 
-pub(super) mod account;
+mod account;
 mod apply;
 mod aws_files;
 mod backups;
-mod compare;
 mod council;
 mod declared_seals;
-pub(super) mod differences;
+mod differences;
 mod guards;
-pub(super) mod installation;
+mod installation;
 mod kubernetes;
 mod membership;
 mod protection;
@@ -31,7 +30,7 @@ use kms_setup::write::{Paths, awaited_requests, clock_warnings, leftover_certifi
 use serde_json::json;
 
 use self::apply::Apply;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::options::Options;
 use crate::output::{self, Format};
 
@@ -231,16 +230,9 @@ fn shell_word(path: &Path) -> String {
     kms_text::shell_word(&path.to_string_lossy())
 }
 
-/// Returns whether the options select a region or a node. A context from the environment is meant for other
-/// commands, so it is ignored.
-pub(super) fn has_target_options(options: &Options) -> bool {
-    let has_context = options.context.is_some() && options.context != std::env::var("KMSCTL_CONTEXT").ok();
-    has_context || options.endpoint.is_some()
-}
-
 /// Rejects the global options that would seem to limit `setup apply`.
 fn reject_target_options(options: &Options) -> Result<(), Failure> {
-    if has_target_options(options) || options.timeout.is_some() {
+    if options.has_target() || options.timeout.is_some() {
         return Err(usage(
             "setup apply acts on every region of the topology, so it takes no --context, --endpoint or \
              --timeout. Use --wait to change how long it waits",
@@ -252,11 +244,6 @@ fn reject_target_options(options: &Options) -> Result<(), Failure> {
 /// Printed commands and generated profiles use absolute paths, so that they work from any folder.
 fn absolute(path: &Path) -> Result<PathBuf, Failure> {
     std::path::absolute(path).map_err(Failure::local(format!("cannot resolve {}", path.display())))
-}
-
-/// Reports an error of `kms_setup`, with its causes, as a usage error.
-pub(super) fn usage(error: impl std::fmt::Display) -> Failure {
-    Failure::Usage(format!("{error:#}"))
 }
 
 /// Reports an error of `kms_setup` that occurs after the installation may have been changed.

@@ -1,24 +1,17 @@
 //! `kmsctl status`: queries every context, and prints the diagnosis of `kms-diagnosis`.
 
-pub(super) mod collect;
-pub(super) mod endpoints;
-pub(super) mod render;
-
-pub(super) use collect::in_parallel;
-
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
-use kms_diagnosis::{Report, Severity, diagnose};
+use kms_diagnosis::{Severity, diagnose};
 use kms_text::escape_for_terminal;
-use serde_json::{Value, json};
-use tokio::task::LocalSet;
 
 use crate::failure::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Format, status};
+use crate::parse;
 use crate::session::Session;
-use crate::{json as message, parse};
+use crate::sites::observe;
 
 /// Moves the cursor to the top left corner, and clears the screen.
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
@@ -61,9 +54,9 @@ impl Status {
         if let Some(pause) = self.watch {
             return watch(session, pause).await;
         }
-        let (time, report) = check(session).await?;
-        output::print(session.format(), &to_json(&time, &report), || {
-            render::report(&report)
+        let (time, report) = observe::check(session).await?;
+        output::print(session.format(), &status::to_json(&time, &report), || {
+            status::report(&report)
         })?;
         match report.severity {
             Severity::Failing => Err(Failure::Unhealthy),
@@ -72,39 +65,19 @@ impl Status {
     }
 }
 
-/// Returns the time of the check and its result.
-pub(super) async fn check(session: &Session) -> Result<(String, Report), Failure> {
-    let tasks = LocalSet::new();
-    let (observed, http_endpoints) = tokio::join!(
-        Box::pin(collect::observe(session)),
-        tasks.run_until(endpoints::check_all(session))
-    );
-
-    let mut observations = observed?;
-    observations.http_endpoints = http_endpoints;
-    Ok((message::time(observations.now_s, 0), diagnose(&observations)))
-}
-
-/// Returns the JSON that `kmsctl status` prints.
-pub(super) fn to_json(time: &str, report: &Report) -> Value {
-    let mut value = json!(report);
-    value["Time"] = json!(time);
-    value
-}
-
 /// Prints reports until the process is interrupted or standard output is closed.
 async fn watch(session: &Session, pause: Duration) -> Result<(), Failure> {
     loop {
-        let (time, report) = check(session).await?;
+        let (time, report) = observe::check(session).await?;
         let (prefix, text) = match session.format() {
-            Format::Json => ("", to_json(&time, &report).to_string()),
+            Format::Json => ("", status::to_json(&time, &report).to_string()),
             Format::Table => (
                 if io::stdout().is_terminal() {
                     CLEAR_SCREEN
                 } else {
                     ""
                 },
-                format!("{time}\n{}\n", render::report(&report)),
+                format!("{time}\n{}\n", status::report(&report)),
             ),
         };
         // The functions of `output` ignore a closed pipe, so `status --watch | head` would never end.
@@ -128,7 +101,7 @@ pub(super) async fn with_problems(
     let (Format::Table, Ok(context)) = (session.format(), session.context_name()) else {
         return command.await;
     };
-    let (result, observed) = tokio::join!(Box::pin(command), Box::pin(collect::observe(session)));
+    let (result, observed) = tokio::join!(Box::pin(command), Box::pin(observe::observe(session)));
     if let Ok(observations) = observed
         && !matches!(result, Err(Failure::Usage(_)))
     {
@@ -136,7 +109,7 @@ pub(super) async fn with_problems(
         let problems = report.problems_of_context(context);
         if !problems.is_empty() {
             let running = format!("-c {context} {name}");
-            output::print_text(&format!("\n{}", render::problems(problems, Some(&running))))?;
+            output::print_text(&format!("\n{}", status::problems(problems, Some(&running))))?;
         }
     }
     result

@@ -6,12 +6,11 @@ use std::path::Path;
 use kms_setup::certificates::Certificate;
 use serde_json::json;
 
-use super::access::iam;
-use super::region::status::query_node;
-use super::setup::usage;
-use crate::failure::Failure;
+use crate::actions::iam;
+use crate::failure::{Failure, usage};
 use crate::output;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::query_node;
 
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let (name, context) = session.context()?;

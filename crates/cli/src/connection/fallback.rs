@@ -13,7 +13,6 @@ use super::encoded::{EncodedCall, Reply};
 use super::{Connection, Node, Repeat};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
-use crate::output;
 
 /// The error for `--for-region` with a command that no stand-in serves.
 pub(crate) const ONLY_KEY_COMMANDS: &str =
@@ -27,15 +26,17 @@ pub(super) struct Fallback {
     misconfigured: Vec<String>,
     /// The region for which this connection's nodes stand in.
     pub(super) addressed: Option<AsciiMetadataValue>,
-    /// The line to print when one of this region's nodes first serves a call.
-    pub(super) note: Rc<Cell<Option<String>>>,
+    /// Called when one of this region's nodes first serves a call.
+    pub(super) on_first_success: Rc<Cell<Option<Callback>>>,
 }
+
+type Callback = Box<dyn FnOnce()>;
 
 impl Fallback {
     pub(super) fn without_stand_ins(&self) -> Self {
         Self {
             addressed: self.addressed.clone(),
-            note: Rc::clone(&self.note),
+            on_first_success: Rc::clone(&self.on_first_success),
             ..Self::default()
         }
     }
@@ -49,9 +50,9 @@ impl Connection {
         Ok(self)
     }
 
-    /// Prints `note` to standard error when a call first succeeds.
-    pub(crate) fn with_note(self, note: String) -> Self {
-        self.fallback.note.set(Some(note));
+    /// Runs `callback` when a call first succeeds.
+    pub(crate) fn on_first_success(self, callback: impl FnOnce() + 'static) -> Self {
+        self.fallback.on_first_success.set(Some(Box::new(callback)));
         self
     }
 
@@ -125,8 +126,8 @@ impl Connection {
         may_be_applied: &mut bool,
     ) -> Result<(&Node, Reply), Failure> {
         let reply = self.try_nodes(call, may_be_applied).await?;
-        if let Some(note) = self.fallback.note.take() {
-            output::print_stderr(&note);
+        if let Some(callback) = self.fallback.on_first_success.take() {
+            callback();
         }
         Ok(reply)
     }

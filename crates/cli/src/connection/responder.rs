@@ -27,7 +27,7 @@ impl Connection {
         request: Q,
     ) -> (Result<Q::Response, Failure>, Option<Responder>) {
         for stand_in in &self.fallback.stand_ins {
-            stand_in.fallback.note.set(None);
+            stand_in.fallback.on_first_success.set(None);
         }
 
         let call = EncodedCall::new(Q::METHOD, request.encode_to_vec(), self.request_id());

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use kms_proto::admin::v1::{
-    AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, DeleteAccessKeyRequest,
-    ListAccessKeysRequest, SetAccessKeyStatusRequest,
+    AccessKey, CreateAccessKeyRequest, CreateAccessKeyResponse, DeleteAccessKeyRequest, ListAccessKeysRequest,
 };
 use serde_json::{Value, json};
 use tonic::Code;
@@ -14,14 +13,15 @@ use zeroize::Zeroizing;
 
 use super::accounts::with_regions;
 use super::leak::Revoke;
+use crate::actions::access_keys::set_status;
 use crate::aws_profiles::{Kind, ProfileName, ProfilesFile};
 use crate::confirm::confirm;
-use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::floor::require_floor;
 use crate::output::{Column, Format};
 use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
+use crate::warnings::sessions_warning;
 use crate::{json as message, output, payload};
 
 /// Commands on access keys.
@@ -92,8 +92,6 @@ pub(crate) struct Create {
     #[arg(long = "yes", short = 'y', hide = true)]
     _yes: bool,
 }
-
-const PAGE_KEYS_MAX: i32 = 1_000;
 
 const COLUMNS: &[Column] = &[
     ("ACCESS KEY", "/AccessKeyId"),
@@ -256,48 +254,6 @@ async fn list(session: &Session, account: Option<&String>, page: &Page) -> Resul
             .collect();
         output::list(&rows, COLUMNS)
     })
-}
-
-/// Returns the access keys of one account or of all, including deleted ones.
-pub(crate) async fn list_all(admin: &Connection, account: Option<&str>) -> Result<Vec<AccessKey>, Failure> {
-    let mut keys = Vec::new();
-    let mut marker = None;
-    loop {
-        let request = ListAccessKeysRequest {
-            limit: Some(PAGE_KEYS_MAX),
-            marker,
-            account_id: account.map(str::to_owned),
-        };
-        let page = admin.call(request).await?;
-        keys.extend(page.access_keys);
-
-        marker = page.next_marker;
-        if marker.is_none() {
-            return Ok(keys);
-        }
-    }
-}
-
-/// Enables or disables an access key, and returns it.
-pub(crate) async fn set_status(
-    session: &Session,
-    access_key_id: &str,
-    enabled: bool,
-) -> Result<AccessKey, Failure> {
-    let request = SetAccessKeyStatusRequest {
-        access_key_id: access_key_id.to_owned(),
-        enabled,
-    };
-    let response = session.admin(TIMEOUT)?.call(request).await?;
-    response.access_key.ok_or(Failure::Incomplete("AccessKey"))
-}
-
-/// Says what disabling or deleting an access key leaves working.
-pub(crate) fn sessions_warning(access_key_id: &str) -> String {
-    format!(
-        "Sessions that were started with it stay valid for up to 36 hours. `kmsctl access-keys revoke {access_key_id}` \
-         ends them."
-    )
 }
 
 async fn delete(session: &Session, access_key_id: &str, yes: bool) -> Result<(), Failure> {

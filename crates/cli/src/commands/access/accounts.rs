@@ -4,10 +4,10 @@ use clap::Subcommand;
 use kms_proto::EVERY_ACCOUNT;
 use kms_proto::admin::v1::{
     Account, CreateAccountRequest, DeleteAccountRequest, ListAccountsRequest, ProtectAccountRequest,
-    SetAccountStatusRequest,
 };
 use serde_json::{Value, json};
 
+use crate::actions::accounts::set_status;
 use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::output::Column;
@@ -157,20 +157,6 @@ async fn list(session: &Session, page: &Page) -> Result<(), Failure> {
             .collect();
         output::list(&rows, COLUMNS)
     })
-}
-
-/// Enables or disables an account, and returns it.
-pub(crate) async fn set_status(
-    session: &Session,
-    account_id: &str,
-    enabled: bool,
-) -> Result<Account, Failure> {
-    let request = SetAccountStatusRequest {
-        account_id: account_id.to_owned(),
-        enabled,
-    };
-    let response = session.admin(TIMEOUT)?.call(request).await?;
-    response.account.ok_or(Failure::Incomplete("Account"))
 }
 
 async fn protect(session: &Session, account_id: &str, off: bool) -> Result<(), Failure> {

@@ -1,12 +1,9 @@
 //! `kmsctl iam`: calls any supported AWS IAM operation. Operations and parameters keep their AWS names, so
 //! that AWS's documentation applies to this command.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use kms_proto::kms::v1::IamRequest;
-use serde_json::Value;
 
+use crate::actions::iam::call;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
@@ -49,18 +46,6 @@ impl Iam {
         // Every operation has a different response, so the table format prints JSON too.
         output::print(session.format(), &response, || output::json_text(&response))
     }
-}
-
-/// Calls an IAM operation and returns its response as JSON.
-pub(crate) async fn call(
-    session: &Session,
-    action: &str,
-    parameters: BTreeMap<String, String>,
-) -> Result<Value, Failure> {
-    let action = action.to_owned();
-    let request = IamRequest { action, parameters };
-    let response = session.kms()?.call(request).await?;
-    serde_json::from_str(&response.json).map_err(|_| Failure::Incomplete("json"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `kmsctl policy`: reads, replaces, checks and resets key policies, and reports whom they allow.
 
-pub(crate) mod access;
+mod access;
 mod check;
 
 use std::path::PathBuf;
@@ -10,8 +10,8 @@ use kms_proto::admin::v1::ResetKeyPolicyRequest;
 use kms_proto::kms::v1::{GetKeyPolicyRequest, ListKeyPoliciesRequest, PutKeyPolicyRequest};
 
 use crate::commands::access::simulate::Simulate;
-use crate::commands::key_management::keys::read_policy;
 use crate::failure::Failure;
+use crate::input::read_policy;
 use crate::output::Format;
 use crate::pages::Page;
 use crate::session::{Session, TIMEOUT};

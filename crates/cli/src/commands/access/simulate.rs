@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use crate::commands::access::iam;
+use crate::actions::iam;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::Session;

@@ -2,32 +2,28 @@
 //! itself, whether it reads them from the store or through a node.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use kms_object_store::{Location, Settings, Store};
-use kms_proto::admin::v1::{
-    AuditEvent, GetRegionIdentityRequest, ListAuditArchiveRequest, ReadAuditArchiveRequest,
-    RegionStatusRequest, RegionStatusResponse,
-};
+use kms_proto::admin::v1::{AuditEvent, RegionStatusResponse};
 use kms_trail::Query;
-use kms_trail::archive::{
-    self, Catalog, Checks, Fetched, Origin, Restore, Source, StoredArchive, Stream, Unread,
-};
-use prost_types::Timestamp;
+use kms_trail::archive::{self, Checks, StoredArchive, Stream};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::checking::{self, Sources, time};
+use super::checking;
 use super::listing::Listing;
-use super::record::Record;
-use super::{ANSWER_BYTES_MAX, TIMEOUT};
+use crate::actions::audit::archive::Archive;
+use crate::actions::audit::record::Record;
+use crate::actions::audit::time;
+use crate::actions::audit::trails::{self, Sources};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Column, Format};
 use crate::session::Session;
+use crate::sites::peers::CALL_TIMEOUT;
 
 /// How long a member has to report what it has uploaded.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,7 +70,7 @@ impl ArchiveOptions {
         }
         let Some(location) = location else {
             let session = session.ok_or_else(|| Failure::Usage("--archive needs a location".to_owned()))?;
-            return Ok(Archive::Region(session.admin(TIMEOUT)?));
+            return Ok(Archive::Region(session.admin(CALL_TIMEOUT)?));
         };
         let usage = |error: kms_object_store::Error| Failure::Usage(error.to_string());
         let settings = self.object_store.as_deref().map(Settings::load);
@@ -85,130 +81,6 @@ impl ArchiveOptions {
             String::new(),
         ))))
     }
-}
-
-/// One region's archive.
-pub(super) enum Archive {
-    Direct(Box<StoredArchive>),
-    /// A node of the region reads the store.
-    Region(Connection),
-}
-
-fn unreadable(error: kms_object_store::Error) -> Failure {
-    Failure::local("cannot read the audit archive")(io::Error::other(error))
-}
-
-async fn list(connection: &Connection, folder: &str, subfolders: bool) -> Result<Vec<String>, Failure> {
-    let request = ListAuditArchiveRequest {
-        folder: folder.to_owned(),
-        subfolders,
-    };
-    Ok(connection.call_large(request, ANSWER_BYTES_MAX).await?.names)
-}
-
-impl Source for Archive {
-    type Error = Failure;
-
-    fn cold_error(message: String) -> Failure {
-        Failure::ArchiveIncomplete(message)
-    }
-
-    async fn folders(&self, folder: &str) -> Result<Vec<String>, Failure> {
-        match self {
-            Self::Direct(stored) => stored.folders(folder).await.map_err(unreadable),
-            Self::Region(connection) => list(connection, folder, true).await,
-        }
-    }
-
-    async fn objects(&self, folder: &str) -> Result<Vec<String>, Failure> {
-        match self {
-            Self::Direct(stored) => stored.objects(folder).await.map_err(unreadable),
-            Self::Region(connection) => list(connection, folder, false).await,
-        }
-    }
-
-    async fn fetch(&self, paths: &[String]) -> Result<Vec<Fetched>, Failure> {
-        let connection = match self {
-            Self::Direct(stored) => return stored.fetch(paths).await.map_err(unreadable),
-            Self::Region(connection) => connection,
-        };
-        let request = ReadAuditArchiveRequest {
-            paths: paths.to_vec(),
-        };
-        let response = connection.call_large(request, ANSWER_BYTES_MAX).await?;
-        let objects = response.objects.into_iter();
-        Ok(objects
-            .map(|object| match object.problem {
-                None => Ok(object.contents),
-                Some(_) if object.cold => Err(Unread::Cold),
-                Some(problem) => Err(Unread::Damaged(problem)),
-            })
-            .collect())
-    }
-}
-
-impl Archive {
-    /// Returns the status of the region, if the archive is read through one.
-    pub(super) async fn region(&self) -> Result<Option<RegionStatusResponse>, Failure> {
-        let Self::Region(connection) = self else {
-            return Ok(None);
-        };
-        let status = connection.call(RegionStatusRequest {});
-        Ok(Some(status.await?))
-    }
-
-    /// Lists the archive. It trusts `keys` and the key of the running `region`, which began with `restore`.
-    pub(super) async fn catalog(
-        &self,
-        keys: &[String],
-        region: Option<&RegionStatusResponse>,
-        restore: Option<Restore>,
-    ) -> Result<Catalog, Failure> {
-        let mut catalog = Catalog::load(self).await?;
-        if let Self::Direct(stored) = self
-            && catalog.is_empty()
-        {
-            let folders = self.folders("").await?;
-            let folders = if folders.is_empty() {
-                "none".to_owned()
-            } else {
-                folders.join(", ")
-            };
-            return Err(Failure::ArchiveIncomplete(format!(
-                "{} holds no region's audit archive. Name the folder that ends in CLUSTER/REGION (folders \
-                 here: {folders})",
-                stored.location()
-            )));
-        }
-
-        if let (Self::Region(connection), Some(region)) = (self, region) {
-            let identity = connection.call(GetRegionIdentityRequest {});
-            let key = identity.await?.identity.unwrap_or_default().signing_public_key;
-            let origin = Origin {
-                region: region.region.clone(),
-                key: base16ct::lower::encode_string(&key),
-                since_ms: u64::MAX,
-                restore,
-            };
-            catalog.trust_running(&region.incarnation, origin);
-        }
-
-        for key in keys {
-            let mut origins = catalog.origins().values();
-            if !origins.any(|origin| origin.key.eq_ignore_ascii_case(key)) {
-                return Err(Failure::Damaged(format!(
-                    "the archive has no incarnation that is signed by {key}"
-                )));
-            }
-            catalog.trust(key);
-        }
-        Ok(catalog)
-    }
-}
-
-pub(crate) fn ms_of(time: Timestamp) -> u64 {
-    let ms = time.seconds.saturating_mul(1_000);
-    u64::try_from(ms.saturating_add(i64::from(time.nanos / 1_000_000))).unwrap_or(0)
 }
 
 /// Prints the matching events. Fails afterwards if an object was skipped because it is not intact.
@@ -255,10 +127,10 @@ async fn uploaded(
     sources: &Sources,
 ) -> BTreeMap<Stream, u64> {
     let mut uploaded = BTreeMap::new();
-    let members = checking::writers(region);
+    let members = trails::writers(region);
     for node in members.filter(|node| sources.includes(&region.region, *node)) {
         let incarnation = region.incarnation.clone();
-        match timeout(MEMBER_TIMEOUT, checking::read(connection, node, node, u64::MAX)).await {
+        match timeout(MEMBER_TIMEOUT, trails::read(connection, node, node, u64::MAX)).await {
             Ok(Ok(trail)) => drop(uploaded.insert(Stream { incarnation, node }, trail.archived)),
             _ => output::print_stderr(&format!(
                 "warning: node {node} does not respond, so the archive is not compared with its uploads"

@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::activity::Callers;
-use super::record::Record;
+use crate::actions::audit::activity::Callers;
+use crate::actions::audit::record::Record;
 use crate::failure::Failure;
 use crate::gap::Gap;
 use crate::output::report::{Report, ReportArgs};

@@ -1,56 +1,23 @@
-//! Runs `kmsctl audit search`, `kmsctl audit tail` and the search of the operator console.
+//! Runs `kmsctl audit search` and `kmsctl audit tail`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kms_proto::admin::v1::AuditFilter;
 use prost_types::Timestamp;
-use serde_json::{Value, json};
 
-use super::activity::Callers;
 use super::listing::{Listing, print_gap, show};
-use super::merged::MergedSearch;
-use super::record::Record;
-use super::sites::Sites;
-use super::target::{Scope, Target};
+use crate::actions::audit::merged::MergedSearch;
+use crate::actions::audit::record::Record;
+use crate::actions::audit::search::{Ending, read};
+use crate::actions::audit::target::{Scope, Target};
 use crate::failure::Failure;
-use crate::gap::Gap;
 use crate::output;
 use crate::session::Session;
+use crate::sites::peers::Sites;
 
 /// The polling interval of `tail`.
 const TAIL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The omissions from a search's results.
-struct Ending {
-    gaps: Vec<Gap>,
-    is_truncated: bool,
-}
-
-/// Passes up to `limit` records to `on_record`.
-async fn read(
-    mut search: MergedSearch<'_>,
-    filter: &AuditFilter,
-    limit: usize,
-    mut on_record: impl FnMut(Record) -> Result<(), Failure>,
-) -> Result<Ending, Failure> {
-    let mut has_untraced_sessions = false;
-    for _ in 0..limit {
-        let Some(record) = search.next().await? else { break };
-        has_untraced_sessions |= record.starts_untraced_session();
-        on_record(record)?;
-    }
-
-    let is_truncated = search.has_more();
-    let mut gaps = Vec::from_iter(search.into_gaps());
-    if let Some(id) = filter.access_key_id.as_ref().filter(|_| has_untraced_sessions) {
-        gaps.push(Gap::new(format!(
-            "the calls of sessions from before the upgrade to 0.7.0 may be missing: `kmsctl access-keys revoke {id} \
-             --dry-run` follows those too"
-        )));
-    }
-    Ok(Ending { gaps, is_truncated })
-}
 
 /// Resolves the resource of a search, and says what will be searched for if that is an alias.
 pub(super) async fn explain_targets(
@@ -94,41 +61,6 @@ pub(super) async fn search(
 
     let ending = Box::pin(read(search, filter, limit, |record| listing.add(&record))).await?;
     listing.finish(&ending.gaps, ending.is_truncated)
-}
-
-/// Returns up to `limit` records for the operator console, or their summary. It prints nothing.
-pub(crate) async fn for_console(
-    session: &Session,
-    filter: &AuditFilter,
-    all_regions: bool,
-    by_caller: bool,
-    limit: usize,
-) -> Result<Value, Failure> {
-    let scope = Scope {
-        all_regions,
-        with_archive: true,
-    };
-    let sites = Box::pin(Sites::find(session)).await?;
-    let targets = Box::pin(Target::resolve(&sites, scope, filter)).await?;
-
-    let (mut records, mut callers) = (Vec::new(), Callers::default());
-    let keep = |record: Record| {
-        if by_caller {
-            callers.add(&record);
-        } else {
-            records.push(record.text);
-        }
-        Ok(())
-    };
-    let search = MergedSearch::new(&sites, scope, filter, &targets, limit);
-    let ending = Box::pin(read(search, filter, limit, keep)).await?;
-
-    Ok(json!({
-        "Records": records,
-        "Callers": callers.into_rows(),
-        "Gaps": ending.gaps,
-        "Truncated": ending.is_truncated,
-    }))
 }
 
 /// Prints each new event once, oldest first. Consecutive searches overlap by 10 seconds, so that an event is

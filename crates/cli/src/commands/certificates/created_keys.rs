@@ -12,11 +12,10 @@ use serde_json::Value;
 
 use super::explain;
 use super::revoke::TEMPORARY_OPERATOR;
-use crate::commands::access::access_keys::list_all;
-use crate::commands::setup::usage;
+use crate::actions::access_keys::list_all;
 use crate::confirm::confirm;
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::output::{self, Column};
 
 const ACTIVE: &str = "Active";

@@ -4,22 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
+use futures_util::future::join_all;
 use kms_proto::admin::v1::GetCertificatesRequest;
 use kms_setup::certificates::Certificate;
 use kms_setup::revocation::unlisted_certificates;
 use kms_setup::signer::Signer;
 use kms_setup::topology::Topology;
 use serde_json::{Value, json};
-use tokio::task::LocalSet;
 
-use super::{check_out, explain, finish, row};
-use crate::commands::region::status::query_node;
-use crate::commands::setup::usage;
-use crate::commands::status::in_parallel;
+use super::{explain, finish, row};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
+use crate::input::check_out;
 use crate::output::{self, Column};
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::query_node;
 
 const COLUMNS: &[Column] = &[
     ("HOLDER", "/Holder"),
@@ -155,7 +154,7 @@ async fn query_all(nodes: Vec<(String, Connection)>) -> (Vec<Value>, Vec<String>
 
     let mut rows = Vec::new();
     let mut errors = Vec::new();
-    let results = LocalSet::new().run_until(in_parallel(queries)).await;
+    let results = join_all(queries).await;
     for result in results {
         match result {
             Ok(found) => rows.extend(found),

@@ -14,10 +14,10 @@ use kms_setup::topology::{Listener, Node, Topology};
 use kms_text::count;
 use serde_json::{Value, json};
 
-use super::{check_out, explain, finish, row, seconds_until};
-use crate::commands::setup::usage;
+use super::{explain, finish, row, seconds_until};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
+use crate::input::check_out;
 use crate::options::Options;
 use crate::output::{self, Column, Format};
 

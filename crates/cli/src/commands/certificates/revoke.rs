@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use futures_util::future::join_all;
 use kms_proto::admin::v1::{GetCertificatesRequest, InstallRevocationListsRequest};
 use kms_setup::certificates::Certificate;
 use kms_setup::revocation::Revocation;
@@ -11,15 +12,12 @@ use kms_setup::signer::Signer;
 use kms_setup::topology::{Listener, Node};
 use kms_text::count;
 use serde_json::json;
-use tokio::task::LocalSet;
 
 use super::created_keys::{CreatedKeys, creator_arn};
 use super::{SetupFiles, explain};
-use crate::commands::setup::usage;
-use crate::commands::status::in_parallel;
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::Connection;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::options::Options;
 use crate::output;
 use crate::session::{Session, TIMEOUT};
@@ -287,7 +285,7 @@ fn default_author(options: &Options) -> String {
 
 /// Returns the URI of the admin certificate in `kmsctl.toml`. The machine with the CAs need not have one.
 fn configured_operator(options: &Options) -> Option<String> {
-    let session = Session::open(options.clone()).ok()?;
+    let session = Session::open(options.clone(), output::print_stderr).ok()?;
     let (_, context) = session.context().ok()?;
     let certificate = Certificate::read(context.admin_certificate.as_ref()?).ok()?;
     Some(certificate.uri)
@@ -314,7 +312,7 @@ async fn send(
         .iter()
         .map(connect)
         .map(|connection| async move { raft_certificate(&connection.ok()?).await });
-    let certificates = LocalSet::new().run_until(in_parallel(queries)).await;
+    let certificates = join_all(queries).await;
     let running: Vec<_> = nodes
         .iter()
         .zip(certificates)
@@ -345,7 +343,7 @@ async fn send(
         calls.push(async move { (holders, connection.call(request).await) });
     }
 
-    let results = LocalSet::new().run_until(in_parallel(calls)).await;
+    let results = join_all(calls).await;
     for (node, (holders, result)) in nodes.iter().zip(results) {
         match result {
             Ok(response) => {

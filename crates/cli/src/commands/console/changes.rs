@@ -4,14 +4,16 @@ use kms_proto::admin::v1::{PromoteAfterLossRequest, SettleLostRevocationsRequest
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::reads::trace_json;
 use super::values::{Name, Reason};
-use crate::commands::access::leak::Leak;
-use crate::commands::access::{access_keys, accounts, blocks};
-use crate::commands::recovery::failback::{self, KeySelection};
-use crate::commands::recovery::{disputes, failover};
+use crate::actions::leak::Leak;
+use crate::actions::{
+    access_keys, accounts, blocks, disputes, failback, failover, lost_revocations, rolled_back,
+};
 use crate::failure::Failure;
+use crate::output::notices;
 use crate::session::{Session, TIMEOUT};
-use crate::{json as message, parse};
+use crate::{json as message, parse, warnings};
 
 /// The most regions that one failover may name. It keeps the whole prompt on the screen.
 const LOST_REGIONS_MAX: usize = 8;
@@ -149,12 +151,12 @@ impl Change {
             Self::FailBack { region } => (
                 "Fail back",
                 vec![("move keys to", region.to_string())],
-                failback::give_back_warning(&region.to_string()),
+                warnings::give_back_warning(&region.to_string()),
             ),
             Self::SettleSplitBrain { keep } => (
                 "Resolve the split brain",
                 vec![("keep", keep.to_string())],
-                failback::split_brain_warning(&keep.to_string()),
+                warnings::split_brain_warning(&keep.to_string()),
             ),
             Self::AdoptRolledBackChanges(keys) => (
                 "Apply rolled-back changes again",
@@ -164,14 +166,14 @@ impl Change {
             Self::DiscardRolledBackChanges(keys) => (
                 "Discard rolled-back changes",
                 vec![keys.fact()],
-                failback::DISCARD_WARNING.to_owned(),
+                warnings::DISCARD_CHANGES_WARNING.to_owned(),
             ),
             Self::SettleDispute { arn, setting, adopt } => {
                 let facts = vec![("resource", arn.to_string()), ("setting", setting.quoted())];
                 if *adopt {
                     ("Take the returned value", facts, "The returned value replaces the current one.".to_owned())
                 } else {
-                    ("Keep the current value", facts, disputes::DISCARD_WARNING.to_owned())
+                    ("Keep the current value", facts, warnings::DISCARD_VALUES_WARNING.to_owned())
                 }
             }
             Self::SettleLostRevocation { id, apply } => {
@@ -204,7 +206,7 @@ impl Change {
                 if *enabled {
                     status_effect(SIGNED_WITH_KEY, true)
                 } else {
-                    let sessions = access_keys::sessions_warning(&access_key_id.to_string());
+                    let sessions = warnings::sessions_warning(&access_key_id.to_string());
                     format!("{} {sessions}", status_effect(SIGNED_WITH_KEY, false))
                 },
             ),
@@ -234,17 +236,25 @@ impl Change {
 
     /// Makes the change, and returns the response as the matching command prints it.
     pub(super) async fn apply(&self, session: &Session) -> Result<Value, Failure> {
+        let notify = &mut notices::printer();
         Ok(match self {
-            Self::FailOver(change) => message::of(&failover::promote(session, change.request()).await?),
+            Self::FailOver(change) => {
+                message::of(&failover::promote(session, change.request(), notify).await?)
+            }
             Self::FailBack { region } => {
-                message::of(&failback::fail_back(session, &region.to_string()).await?)
+                message::of(&failback::fail_back(session, &region.to_string(), notify).await?)
             }
             Self::SettleSplitBrain { keep } => {
                 message::of(&failback::settle_split_brain(session, &keep.to_string()).await?)
             }
             Self::AdoptRolledBackChanges(keys) | Self::DiscardRolledBackChanges(keys) => {
                 let adopt = matches!(self, Self::AdoptRolledBackChanges(_));
-                json!({ "Left": failback::settle_keys(session, &keys.selection(), adopt).await? })
+                let keys = match keys {
+                    Keys::All => rolled_back::Keys::All,
+                    Keys::One(key) => rolled_back::Keys::Named(&[key.to_string()]),
+                };
+                let left = rolled_back::settle_keys(session, keys, adopt, notify).await?;
+                json!({ "Left": Vec::from_iter(left.iter().map(message::of)) })
             }
             Self::SettleDispute { arn, setting, adopt } => {
                 Box::pin(disputes::settle_each(
@@ -252,6 +262,7 @@ impl Change {
                     &[arn.to_string()],
                     Some(&setting.text()),
                     *adopt,
+                    notify,
                 ))
                 .await?;
                 json!({})
@@ -262,7 +273,7 @@ impl Change {
                     all: false,
                     apply: *apply,
                 };
-                message::of(&session.admin(TIMEOUT)?.call(request).await?)
+                message::of(&lost_revocations::settle(session, request).await?)
             }
             Self::SetAccountStatus { account_id, enabled } => {
                 message::of(&accounts::set_status(session, &account_id.to_string(), *enabled).await?)
@@ -308,18 +319,6 @@ impl Keys {
             Self::One(key) => ("key", key.to_string()),
         }
     }
-
-    fn selection(&self) -> KeySelection {
-        let keys = match self {
-            Self::All => Vec::new(),
-            Self::One(key) => vec![key.to_string()],
-        };
-        KeySelection {
-            all: keys.is_empty(),
-            keys,
-            ..KeySelection::default()
-        }
-    }
 }
 
 impl Revocation {
@@ -344,9 +343,12 @@ impl Revocation {
     async fn apply(&self, session: &Session) -> Result<Value, Failure> {
         let since = self.since.as_ref().map(|since| parse::time(&since.to_string()));
         let id = self.access_key_id.to_string();
-        Leak::new(&id, since.transpose().map_err(Failure::Usage)?)?
-            .revoke_as_confirmed(session, &self.reason.text(), self.with_descendants)
-            .await
+        let leak = Leak::new(&id, since.transpose().map_err(Failure::Usage)?)?;
+
+        // The operator has already decided about the descendants.
+        let trace =
+            Box::pin(leak.revoke(session, &self.reason.text(), |_| Ok(self.with_descendants))).await?;
+        Ok(trace_json(&trace))
     }
 }
 
@@ -393,7 +395,7 @@ impl Failover {
             facts.push(("if reachable", "FAIL OVER ANYWAY".to_owned()));
         }
         facts.push(("reason", self.reason.quoted()));
-        let warning = failover::warning(&request);
+        let warning = warnings::failover_warning(&request);
         // An approval is one of the two signatures of a failover, so it needs a confirmation too.
         match (self.plan.break_glass, &self.approval) {
             (false, _) => ("Fail over", facts, warning),

@@ -14,10 +14,11 @@ use serde_json::{Value, json};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, timeout_at};
 
-use crate::commands::region::status::with_summary;
-use crate::commands::status::{collect, endpoints, to_json};
 use crate::json as message;
+use crate::output::nodes::with_summary;
+use crate::output::status::to_json;
 use crate::session::Session;
+use crate::sites::{endpoints, observe};
 
 /// How long a response waits for the queries that it has started.
 const WAIT: Duration = Duration::from_millis(400);
@@ -73,7 +74,7 @@ impl Monitor {
         }
 
         let lifetime =
-            OBSERVATION_LIFETIME.saturating_add(self.session.options().timeout.unwrap_or(collect::TIMEOUT));
+            OBSERVATION_LIFETIME.saturating_add(self.session.options().timeout.unwrap_or(observe::TIMEOUT));
         let mut contexts = Vec::new();
         let mut pending = Vec::new();
         for (name, observed) in self.contexts.borrow().iter() {
@@ -85,7 +86,7 @@ impl Monitor {
             }
         }
 
-        let mut observations = collect::observations(&self.session, contexts);
+        let mut observations = observe::observations(&self.session, contexts);
         observations
             .http_endpoints
             .clone_from(&self.endpoints.borrow().newest);
@@ -125,7 +126,7 @@ impl Monitor {
             }
             observed.is_being_queried = true;
 
-            let observing = collect::observe_one(&self.session, name, context);
+            let observing = observe::observe_one(&self.session, name, context);
             let contexts = Rc::clone(&self.contexts);
             queries.push(spawn_local(async move {
                 let observation = observing.await;

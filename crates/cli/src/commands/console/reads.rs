@@ -3,24 +3,31 @@
 use std::time::Duration;
 
 use kms_proto::admin::v1::{
-    AuditFilter, DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
-    ListBlocksRequest, ListKmipObjectsRequest, ListUndoneChangesRequest, ListWrappingKeysRequest,
-    RegionStatusRequest,
+    DescribeReplicationRequest, KeyReplication, ListAccessKeysRequest, ListAccountsRequest,
+    ListBlocksRequest, ListKeyInventoryRequest, ListKmipObjectsRequest, ListWrappingKeysRequest,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::changes::FailoverPlan;
-use crate::commands::access::policy::access::Question;
-use crate::commands::audit::{self, checking};
-use crate::commands::recovery::readiness::Readiness;
-use crate::commands::recovery::{backup, council, disputes, failback, failover, lost_revocations};
-use crate::commands::region::status::connect_to_leader;
+use super::search::{Filter, search, time};
+use crate::actions::audit::rehearsals::{History, LIMIT_MAX};
+use crate::actions::audit::trails::{Sources, check_trails};
+use crate::actions::key_access::row::decode;
+use crate::actions::key_access::{Merge, Question};
+use crate::actions::leak::{Leak, Trace};
+use crate::actions::readiness::Outage;
+use crate::actions::{accounts, council, disputes, failover, lost_revocations, rolled_back};
 use crate::connection::Rpc;
 use crate::failure::Failure;
-use crate::pages::{self, Page};
+use crate::gap::Gap;
+use crate::json as message;
+use crate::output::keys::inventory_row;
+use crate::output::rolled_back::describe_changes;
+use crate::output::trails::report_json;
 use crate::session::Session;
-use crate::{json as message, parse};
+use crate::sites::nodes::{connect_to_leader, query_node};
+use crate::sites::peers::Sites;
 
 /// The time limit of a read.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,9 +35,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The rows of one page of accounts, access keys or KMIP objects.
 const PAGE_ROWS: i32 = 50;
 
-/// The most records that an audit search returns, and the most that it sums up.
-const RECORDS_MAX: usize = 2_000;
-const SUMMED_RECORDS_MAX: usize = 100_000;
+/// The time limit of one page of the inventory, for which a node may wait for its members and its partners.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The most rows of a report on who can use a key.
+const ACCESS_ROWS_MAX: usize = 10_000;
 
 /// The most pages of 1,000 multi-Region keys that one read examines. Each page is an audited call.
 const KEY_PAGES_MAX: usize = 10;
@@ -53,7 +62,7 @@ pub(super) enum Read {
     },
     /// The readiness report for the loss of this context's region.
     Readiness {
-        regions: Readiness,
+        regions: Outage,
         to_context: String,
     },
     /// Who can use a key, or which keys a principal can use, in all sites.
@@ -67,7 +76,7 @@ pub(super) enum Read {
     Rehearsals {
         limit: u32,
     },
-    Inventory(crate::commands::key_management::inventory::PageQuery),
+    Inventory(InventoryPage),
     Accounts {
         marker: Option<String>,
     },
@@ -98,21 +107,31 @@ pub(super) enum Read {
     },
 }
 
-/// The criteria of an audit search. Times are in RFC 3339.
+/// A page of the keys of `region`, which may be a partner of the site that is asked.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
-pub(super) struct Filter {
+pub(super) struct InventoryPage {
+    region: String,
     account_id: Option<String>,
-    user_name: Option<String>,
-    access_key_id: Option<String>,
-    resource: Option<String>,
-    event_name: Option<String>,
-    request_id: Option<String>,
-    read_only: Option<bool>,
-    failed: Option<bool>,
-    error_code: Option<String>,
-    from: Option<String>,
-    to: Option<String>,
+    limit: u32,
+    marker: Option<String>,
+}
+
+impl InventoryPage {
+    async fn fetch(self, session: &Session) -> Result<Value, Failure> {
+        let request = ListKeyInventoryRequest {
+            region: Some(self.region),
+            account_id: self.account_id,
+            limit: Some(self.limit),
+            marker: self.marker,
+        };
+        let mut page = session.admin(INVENTORY_TIMEOUT)?.call(request).await?;
+        let rows: Value = page.keys.drain(..).map(|key| inventory_row(&key)).collect();
+
+        let mut value = message::of(&page);
+        value["Keys"] = rows;
+        Ok(value)
+    }
 }
 
 /// Makes one admin call, and returns its response as JSON.
@@ -130,7 +149,10 @@ impl Read {
                 message::of(&council.ok_or(Failure::Incomplete("Council"))?)
             }
             Self::Losses {} => message::of(&failover::get_losses(session).await?),
-            Self::PreviewFailover(plan) => message::of(&failover::promote(session, plan.dry_run()).await?),
+            Self::PreviewFailover(plan) => {
+                // A dry run has no progress to report.
+                message::of(&failover::promote(session, plan.dry_run(), &mut drop).await?)
+            }
             Self::PreviewFailback { region } => {
                 let would_move = |key: &KeyReplication| key.taken_over_from.as_ref() == Some(&region);
                 let mut preview = Box::pin(find_keys(session, would_move)).await?;
@@ -140,35 +162,30 @@ impl Read {
             Self::Readiness { regions, to_context } => {
                 Box::pin(regions.report(session, session.context_name()?, &to_context)).await?
             }
-            Self::KeyAccess(question) => Box::pin(question.answer(session)).await?,
+            Self::KeyAccess(question) => Box::pin(key_access(session, question)).await?,
             Self::RolledBackChanges {} => {
-                let response = failback::fetch(session, &Page::ALL).await?;
-                let keys = pages::rows(&response, "Keys");
-                let listed = keys.iter().take(LISTED_KEYS_MAX).map(failback::describe_changes);
-                json!({ "Keys": listed.collect::<Vec<_>>(), "Count": keys.len() })
+                let keys = rolled_back::fetch_all(session).await?;
+                let listed = listed(&keys);
+                json!({ "Keys": Vec::from_iter(listed.iter().map(describe_changes)), "Count": keys.len() })
             }
             Self::Disputes {} => {
                 let all = Box::pin(disputes::fetch(session)).await?.disputes;
-                let listed = &all[..all.len().min(LISTED_KEYS_MAX)];
-                json!({ "Disputes": disputes::to_json(listed), "Count": all.len() })
+                json!({ "Disputes": listed(&all), "Count": all.len() })
             }
             Self::LostRevocations {} => {
-                let response =
-                    Box::pin(lost_revocations::fetch(&session.admin(TIMEOUT)?, &Page::ALL)).await?;
-                let all = pages::rows(&response, "Revocations");
-                json!({ "Revocations": &all[..all.len().min(LISTED_KEYS_MAX)], "Count": all.len() })
+                let all = Box::pin(lost_revocations::fetch_all(&session.admin(TIMEOUT)?)).await?;
+                json!({ "Revocations": listed(&all), "Count": all.len() })
             }
             Self::MergedChanges {} => {
-                let request = ListUndoneChangesRequest {
-                    limit: Some(1),
-                    marker: None,
-                };
-                let response = query(session, request).await?;
+                let response = message::of(&rolled_back::fetch_merged(&session.admin(TIMEOUT)?).await?);
                 json!({ "MergedChanges": response["MergedChanges"], "Count": response["MergedChangeCount"] })
             }
             Self::WrappingKeys {} => query(session, ListWrappingKeysRequest {}).await?,
-            Self::Rehearsals { limit } => Box::pin(backup::rehearsals::newest(session, limit)).await?,
-            Self::Inventory(query) => query.run(session).await?,
+            Self::Rehearsals { limit } => {
+                let history = Box::pin(History::find(session, true, None, limit.clamp(1, LIMIT_MAX))).await?;
+                json!({ "Rehearsals": history.rows, "Gaps": history.gaps, "Truncated": history.is_truncated })
+            }
+            Self::Inventory(page) => page.fetch(session).await?,
             Self::Accounts { marker } => query(session, ListAccountsRequest { limit, marker }).await?,
             Self::AccessKeys { account_id, marker } => {
                 let request = ListAccessKeysRequest {
@@ -199,14 +216,40 @@ impl Read {
                 limit,
             } => Box::pin(search(session, *filter, all_regions, limit)).await?,
             Self::TraceAccessKey { access_key_id, since } => {
-                let leak = crate::commands::access::leak::Leak::new(&access_key_id, time(since)?)?;
-                Box::pin(leak.report(session)).await?
+                let leak = Leak::new(&access_key_id, time(since)?)?;
+                trace_json(&Box::pin(leak.trace(session)).await?)
             }
             Self::VerifyAudit { witness, without } => {
-                Box::pin(checking::verification_report(session, witness, without)).await?
+                let sources = Sources { without, witness };
+                report_json(&Box::pin(check_trails(session, &sources, &mut |_| Ok(()))).await?)
             }
         })
     }
+}
+
+/// Returns the JSON of as many entries as a read lists.
+fn listed<M: prost::Message + prost::Name>(entries: &[M]) -> Vec<Value> {
+    entries.iter().take(LISTED_KEYS_MAX).map(message::of).collect()
+}
+
+/// Returns a leaked access key and its descendants, as the pages show them.
+pub(super) fn trace_json(trace: &Trace) -> Value {
+    json!({ "Descendants": trace.rows(), "Gaps": trace.gaps })
+}
+
+async fn key_access(session: &Session, question: Question) -> Result<Value, Failure> {
+    let sites = Box::pin(Sites::find(session)).await?;
+    let mut merge = Merge::start(session, &sites, question).await?;
+    let mut rows = merge.next_rows(ACCESS_ROWS_MAX + 1).await.unwrap_or_default();
+
+    let mut gaps = merge.gaps().to_vec();
+    if rows.len() > ACCESS_ROWS_MAX {
+        rows.truncate(ACCESS_ROWS_MAX);
+        gaps.push(Gap::new(format!(
+            "only the first {ACCESS_ROWS_MAX} rows are included: `kmsctl policy access` lists all"
+        )));
+    }
+    Ok(json!({ "Access": decode(&rows)?, "Sites": merge.complete_sites(), "Gaps": gaps }))
 }
 
 fn needs_attention(key: &KeyReplication) -> bool {
@@ -217,25 +260,14 @@ fn needs_attention(key: &KeyReplication) -> bool {
 /// Counts the accounts that the selected region manages in place of `former_home`.
 async fn count_accounts_from(session: &Session, former_home: &str) -> Result<usize, Failure> {
     let connection = session.admin(TIMEOUT)?;
-    let own = connection.call(RegionStatusRequest::default()).await?.region;
+    let own = query_node(&connection).await?.region;
 
-    let (mut found, mut marker) = (0, None);
-    loop {
-        let page = connection
-            .call(ListAccountsRequest { limit: None, marker })
-            .await?;
-        found += page
-            .accounts
-            .iter()
-            .filter(|account| account.home_region == own)
-            .filter(|account| account.former_home_regions.iter().any(|home| home == former_home))
-            .count();
-
-        marker = page.next_marker;
-        if marker.is_none() {
-            return Ok(found);
-        }
-    }
+    let accounts = accounts::list_all(&connection).await?;
+    Ok(accounts
+        .iter()
+        .filter(|account| account.home_region == own)
+        .filter(|account| account.former_home_regions.iter().any(|home| home == former_home))
+        .count())
 }
 
 /// Returns the backlog for each peer, and the multi-Region keys that satisfy `is_wanted`.
@@ -277,35 +309,4 @@ async fn find_keys(session: &Session, is_wanted: impl Fn(&KeyReplication) -> boo
         "Examined": examined,
         "Truncated": marker.is_some(),
     }))
-}
-
-fn time(text: Option<String>) -> Result<Option<prost_types::Timestamp>, Failure> {
-    text.as_deref()
-        .map(parse::time)
-        .transpose()
-        .map_err(Failure::Usage)
-}
-
-async fn search(
-    session: &Session,
-    filter: Filter,
-    all_regions: bool,
-    limit: Option<usize>,
-) -> Result<Value, Failure> {
-    let filter = AuditFilter {
-        account_id: filter.account_id,
-        user_name: filter.user_name,
-        access_key_id: filter.access_key_id,
-        resource: filter.resource,
-        event_name: filter.event_name,
-        request_id: filter.request_id,
-        read_only: filter.read_only,
-        failed: filter.failed,
-        error_code: filter.error_code,
-        from: time(filter.from)?,
-        to: time(filter.to)?,
-        ..AuditFilter::default()
-    };
-    let records = limit.map_or(SUMMED_RECORDS_MAX, |limit| limit.min(RECORDS_MAX));
-    audit::searching::for_console(session, &filter, all_regions, limit.is_none(), records).await
 }

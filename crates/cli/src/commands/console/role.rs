@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use x509_parser::extensions::GeneralName;
-use x509_parser::pem::Pem;
+use kms_setup::certificates::Certificate;
 
 use crate::config::Config;
 
@@ -21,15 +20,7 @@ pub(super) fn highest(config: &Config) -> &'static str {
 
 /// Returns the position in [`ROLES`] of the role in a certificate's URI, `spiffe://CLUSTER/ROLE/NAME`.
 fn rank_of(path: &Path) -> Option<usize> {
-    let text = kms_text::read_pem(path).ok()?;
-    let pem = Pem::iter_from_buffer(text.as_bytes())
-        .map_while(Result::ok)
-        .find(|pem| pem.label == "CERTIFICATE")?;
-    let certificate = pem.parse_x509().ok()?;
-    let names = certificate.subject_alternative_name().ok()??;
-    let role = names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::URI(uri) => uri.split('/').nth(3),
-        _ => None,
-    })?;
+    let uri = Certificate::read(path).ok()?.uri;
+    let role = uri.split('/').nth(3)?;
     ROLES.iter().position(|known| *known == role)
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use kms_proto::kms::v1::GenerateRandomRequest;
 use zeroize::Zeroizing;
 
-use crate::commands::key_stores::optional_id_of;
+use crate::actions::key_stores::optional_id_of;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::payload::{self, Encoding};

@@ -1,25 +1,20 @@
 //! `kmsctl keys inventory`: the keys of all accounts and regions, printed one page at a time.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use clap::Args;
-use kms_proto::admin::v1::{InventoryKey, ListKeyInventoryRequest, ListKeyInventoryResponse};
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use kms_proto::admin::v1::{ListKeyInventoryRequest, ListKeyInventoryResponse};
+use serde_json::Map;
 
-use crate::commands::audit::sites::Sites;
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 use crate::gap::Gap;
-use crate::json;
 use crate::output::Column;
+use crate::output::keys::inventory_row;
 use crate::output::report::{Report, ReportArgs};
 use crate::session::Session;
-
-/// The time limit of one page, for which a node may wait for its members and its partners.
-const TIMEOUT: Duration = Duration::from_secs(15);
+use crate::sites::peers::Sites;
 
 const TABLE: &[Column] = &[
     ("REGION", "/Region"),
@@ -146,7 +141,8 @@ impl Listing<'_> {
                 marker,
             };
             let page = self.fetch(request).await?;
-            self.report.rows(&Vec::from_iter(page.keys.iter().map(row)))?;
+            self.report
+                .rows(&Vec::from_iter(page.keys.iter().map(inventory_row)))?;
             self.gaps.extend(page.gaps.into_iter().map(Gap::new));
 
             marker = page.next_marker;
@@ -173,43 +169,5 @@ impl Listing<'_> {
             };
         }
         Err(first_failure.unwrap_or(Failure::Incomplete("Keys")))
-    }
-}
-
-/// Returns the JSON of a key, with the summary `LastUse`.
-fn row(key: &InventoryKey) -> Value {
-    let mut row = json::of(key);
-    row["LastUse"] = match key.last_used_at {
-        Some(at) => json::time(at.seconds, at.nanos).into(),
-        None if key.last_use_complete => "never".into(),
-        None => "unknown".into(),
-    };
-    row
-}
-
-/// The console's request for a page of the keys of `region`, which may be a partner of the site that it asks.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "PascalCase")]
-pub(crate) struct PageQuery {
-    region: String,
-    account_id: Option<String>,
-    limit: u32,
-    marker: Option<String>,
-}
-
-impl PageQuery {
-    pub(crate) async fn run(self, session: &Session) -> Result<Value, Failure> {
-        let request = ListKeyInventoryRequest {
-            region: Some(self.region),
-            account_id: self.account_id,
-            limit: Some(self.limit),
-            marker: self.marker,
-        };
-        let mut page = session.admin(TIMEOUT)?.call(request).await?;
-        let rows: Value = page.keys.drain(..).map(|key| row(&key)).collect();
-
-        let mut value = json::of(&page);
-        value["Keys"] = rows;
-        Ok(value)
     }
 }

@@ -13,11 +13,13 @@ use kms_proto::kms::v1::{
 use serde_json::Value;
 
 use super::inventory::Inventory;
-use crate::commands::key_stores::optional_id_of;
-use crate::commands::multi_region::wait::describe;
+use crate::actions::key_stores::optional_id_of;
+use crate::actions::keys::describe;
 use crate::confirm::confirm;
 use crate::failure::Failure;
+use crate::input::read_policy;
 use crate::output::Column;
+use crate::output::keys::table;
 use crate::pages::{self, Page};
 use crate::session::Session;
 use crate::{json, output, parse};
@@ -141,38 +143,6 @@ pub(crate) struct CreateKey {
     xks_key_id: Option<String>,
 }
 
-/// The lines of the table that describes a key.
-pub(crate) const KEY: &[Column] = &[
-    ("key id", "/KeyId"),
-    ("arn", "/Arn"),
-    ("state", "/KeyState"),
-    ("description", "/Description"),
-    ("spec", "/KeySpec"),
-    ("usage", "/KeyUsage"),
-    ("origin", "/Origin"),
-    ("manager", "/KeyManager"),
-    ("created", "/CreationDate"),
-    ("deletion date", "/DeletionDate"),
-    ("pending window (days)", "/PendingDeletionWindowInDays"),
-    ("expiration", "/ExpirationModel"),
-    ("valid to", "/ValidTo"),
-    ("current material", "/CurrentKeyMaterialId"),
-    ("encryption algorithms", "/EncryptionAlgorithms"),
-    ("signing algorithms", "/SigningAlgorithms"),
-    ("MAC algorithms", "/MacAlgorithms"),
-    ("key agreement algorithms", "/KeyAgreementAlgorithms"),
-    ("encapsulation algorithms", "/EncapsulationAlgorithms"),
-    ("custom key store", "/CustomKeyStoreId"),
-    ("HSM cluster", "/CloudHsmClusterId"),
-    ("external key", "/XksKeyConfiguration/Id"),
-    ("multi-Region", "/MultiRegion"),
-    ("role", "/MultiRegionConfiguration/MultiRegionKeyType"),
-    ("primary region", "/MultiRegionConfiguration/PrimaryKey/Region"),
-    ("replica regions", "/ReplicaRegions"),
-    ("protected", "/Protected"),
-    ("described by stand-in", "/DescribedBy"),
-];
-
 const LIST: &[Column] = &[("KEY ID", "/KeyId"), ("ARN", "/KeyArn")];
 
 const DETAILED_LIST: &[Column] = &[
@@ -193,18 +163,6 @@ const LAST_USAGE: &[Column] = &[
     ("recorded since", "/TrackingStartDate"),
     ("key created", "/KeyCreationDate"),
 ];
-
-/// Formats a key's JSON metadata as a table.
-pub(crate) fn table(metadata: &Value) -> String {
-    let mut metadata = metadata.clone();
-    let replicas = metadata["MultiRegionConfiguration"]["ReplicaKeys"].as_array();
-    let regions: Option<Vec<Value>> =
-        replicas.map(|keys| keys.iter().map(|key| key["Region"].clone()).collect());
-    if let Some(regions) = regions {
-        metadata["ReplicaRegions"] = regions.into();
-    }
-    output::record(&metadata, KEY)
-}
 
 impl KeysCommand {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
@@ -227,17 +185,6 @@ impl KeysCommand {
             Self::CancelDeletion { key } => cancel_deletion(session, key).await,
         }
     }
-}
-
-/// Reads a policy file, if a path is given.
-pub(crate) fn read_policy(path: Option<&PathBuf>) -> Result<Option<String>, Failure> {
-    path.map(|path| {
-        kms_text::read(path).map_err(Failure::local(format!(
-            "cannot read the policy {}",
-            path.display()
-        )))
-    })
-    .transpose()
 }
 
 async fn create(session: &Session, arguments: &CreateKey) -> Result<(), Failure> {

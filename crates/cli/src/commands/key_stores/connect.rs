@@ -7,8 +7,9 @@ use kms_proto::admin::v1::ListRestoredHsmKeysRequest;
 use kms_proto::kms::v1::{ConnectCustomKeyStoreRequest, CustomKeyStoresListEntry};
 use kms_text::count;
 
-use super::{describe, print};
-use crate::commands::multi_region::wait::until;
+use super::print;
+use crate::actions::key_stores::describe;
+use crate::actions::wait::until;
 use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};

@@ -10,7 +10,7 @@ use kms_proto::kms::v1::{
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use super::id_of;
+use crate::actions::key_stores::id_of;
 use crate::failure::Failure;
 use crate::input::{KEY_STORE_SECRET, TRUST_ANCHOR};
 use crate::session::Session;

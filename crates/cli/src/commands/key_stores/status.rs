@@ -6,13 +6,11 @@ use clap::Args;
 use kms_proto::admin::v1::{KeyStoreHealth, ListRestoredHsmKeysRequest, ListRestoredHsmKeysResponse};
 use kms_text::count;
 use serde_json::{Value, json};
-use tokio::task::LocalSet;
 
-use crate::commands::region::status::query_node;
-use crate::commands::status::in_parallel;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::{none_responded, query_all_nodes};
 use crate::{json as message, output, pages};
 
 const STORE: &[Column] = &[
@@ -65,19 +63,16 @@ struct StoreReport {
 
 impl Status {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
-        let nodes = session.admin(TIMEOUT)?.split().into_iter();
-        let queries = nodes.map(|(url, connection)| async move { (url, query_node(&connection).await) });
         let mut responses = Vec::new();
         let mut failures = Vec::new();
-        for (url, result) in LocalSet::new().run_until(in_parallel(queries)).await {
+        for (url, result) in query_all_nodes(session.admin(TIMEOUT)?).await {
             match result {
                 Ok(response) => responses.push(response),
                 Err(failure) => failures.push((url, failure)),
             }
         }
         if responses.is_empty() {
-            let no_endpoints = Failure::Usage("the context has no admin_endpoints in kmsctl.toml".to_owned());
-            return Err(failures.pop().map_or(no_endpoints, |(_, failure)| failure));
+            return Err(none_responded(failures.pop().map(|(_, failure)| failure)));
         }
         for (url, _) in &failures {
             output::print_stderr(&format!("warning: the node at {url} did not respond"));

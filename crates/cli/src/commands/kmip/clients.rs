@@ -10,12 +10,11 @@ use kms_setup::topology::Topology;
 use serde_json::json;
 
 use super::TIMEOUT;
-use crate::commands::certificates::check_out;
-use crate::commands::region::status::query_node;
-use crate::commands::setup::usage;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
+use crate::input::check_out;
 use crate::output::{self, Column};
 use crate::session::Session;
+use crate::sites::nodes::query_node;
 
 /// The subcommands of `kmsctl kmip clients`.
 #[derive(Debug, Subcommand)]

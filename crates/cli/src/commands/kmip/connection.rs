@@ -19,8 +19,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
-use crate::commands::setup::usage;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 
 /// It fits the identifiers of several hundred thousand objects.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;

@@ -13,8 +13,7 @@ use serde_json::json;
 
 use super::connection::{CallError, Connection};
 use super::transfer::Transfer;
-use crate::commands::setup::usage;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::output::{self, Format};
 
 /// The Credential Type Username and Password.

@@ -8,11 +8,12 @@ use kms_text::count;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+use super::Progress;
 use super::plan::{Plan, PlannedKey};
-use super::{Progress, previous_services};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::session::Session;
+use crate::sites::nodes::previous_services;
 use crate::{json as message, output};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

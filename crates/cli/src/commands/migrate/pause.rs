@@ -6,11 +6,12 @@ use clap::Args;
 use kms_proto::admin::v1::{PauseReadingThroughRequest, RegionStatusResponse};
 
 use super::status::adopted_keys;
-use super::{connect_to_stand_in, region_status, stand_ins};
+use super::{connect_to_stand_in, stand_ins};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::query_node;
 
 /// What to pause or to resume.
 #[derive(Debug, Args)]
@@ -64,7 +65,7 @@ impl PauseTarget {
     /// Changes the selected region first, because only it can reject an unknown account or key.
     async fn change(&self, session: &Session, resume: bool) -> Result<(), Failure> {
         let admin = session.admin(TIMEOUT)?;
-        let node = region_status(&admin).await?;
+        let node = query_node(&admin).await?;
         let regions = Box::pin(self.regions(&admin, &node)).await?;
         let send = async |admin: &Connection| -> Result<(), Failure> {
             for region in &regions {

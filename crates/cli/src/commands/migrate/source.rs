@@ -11,8 +11,7 @@ use serde_json::{Value, json};
 
 use super::Progress;
 use super::plan::{Plan, PlannedKey, PublicKey};
-use crate::commands::setup::usage;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::{output, pages};
 
 const KEYS_AT_ONCE: usize = 4;

@@ -8,7 +8,7 @@ use kms_text::count;
 use prost_types::Timestamp;
 use serde_json::{Value, json};
 
-use super::{connect_to_stand_in, region_status, stand_ins};
+use super::{connect_to_stand_in, stand_ins};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::floor::require_floor;
@@ -16,6 +16,7 @@ use crate::json as message;
 use crate::output::{self, Column};
 use crate::pages::Page;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::query_node;
 
 const COLUMNS: &[Column] = &[
     ("LAST ATTEMPT", "/Time"),
@@ -47,7 +48,7 @@ struct Attempt<'a> {
 
 pub(super) async fn run(session: &Session) -> Result<(), Failure> {
     let admin = session.admin(TIMEOUT)?;
-    let node = region_status(&admin).await?;
+    let node = query_node(&admin).await?;
     let own = adopted_keys(&admin).await?;
 
     let mut at_stand_ins = Vec::new();

@@ -8,8 +8,8 @@ use kms_proto::admin::v1::{
 };
 use serde_json::json;
 
-use super::wait::until;
-use crate::commands::approve;
+use crate::actions::approvals;
+use crate::actions::wait::until;
 use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -55,7 +55,7 @@ pub(crate) async fn link(session: &Session, key: &str, yes: bool) -> Result<(), 
         .chain([&here])
         .map(|region| (region, check.clone()))
         .collect();
-    Box::pin(approve::check_all(calls)).await?;
+    Box::pin(approvals::check_all(calls)).await?;
 
     for region in replicas.iter().chain([&here]) {
         set_link(region, &primary, false).await?;

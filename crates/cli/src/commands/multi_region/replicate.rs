@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use clap::Args;
 use kms_proto::kms::v1::{KeyMetadata, ReplicateKeyRequest, ReplicateKeyResponse, Tag};
 
-use crate::commands::key_management::keys;
+use crate::actions::keys::describe;
 use crate::commands::multi_region::wait::{OtherRegion, Wait};
 use crate::failure::Failure;
+use crate::input::read_policy;
+use crate::output::{self, keys};
 use crate::session::Session;
-use crate::{json, output, parse};
+use crate::{json, parse};
 
 /// Arguments of `kmsctl replicate`.
 #[derive(Args, Debug)]
@@ -52,7 +54,7 @@ impl Replicate {
         let request = ReplicateKeyRequest {
             key_id: self.key.clone(),
             replica_region: self.region.clone(),
-            policy: keys::read_policy(self.policy.as_ref())?,
+            policy: read_policy(self.policy.as_ref())?,
             bypass_policy_lockout_safety_check: self.bypass_policy_lockout_safety_check.then_some(true),
             description: self.description.clone(),
             tags: self.tags.clone(),
@@ -83,7 +85,7 @@ impl Replicate {
         self.wait.for_region(&other, session, waiting).await?;
 
         if let Some(target) = target {
-            response.replica_key_metadata = Some(super::wait::describe(&target, &key_id).await?);
+            response.replica_key_metadata = Some(describe(&target, &key_id).await?);
         }
         let value = json::of(&response);
         output::print(session.format(), &value, || {

@@ -8,12 +8,13 @@ use kms_proto::admin::v1::{
 use kms_text::count;
 use serde_json::{Value, json};
 
-use crate::commands::region::status::connect_to_leader;
 use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::output::Column;
+use crate::output::keys::with_refusals;
 use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::connect_to_leader;
 use crate::{json as message, output};
 
 /// Commands on replication.
@@ -76,9 +77,6 @@ pub(crate) enum ReplicationCommand {
         as_primary: bool,
     },
 }
-
-/// The columns of the table of keys that a command skipped.
-pub(crate) const REFUSED: &[Column] = &[("KEY", "/Key"), ("REASON", "/Reason")];
 
 const PEERS: &[Column] = &[
     ("PEER", "/Region"),
@@ -228,17 +226,6 @@ impl ReplicationCommand {
             };
             format!("{note}{peers}\n\n{keys}{resolution}")
         })
-    }
-}
-
-/// Appends the table of skipped keys in `response`, if there are any, to the summary `done`.
-pub(crate) fn with_refusals(done: String, response: &Value) -> String {
-    match pages::rows(response, "Refused") {
-        [] => done,
-        refused => format!(
-            "{done}; these keys were skipped:\n\n{}",
-            output::list(refused, REFUSED)
-        ),
     }
 }
 

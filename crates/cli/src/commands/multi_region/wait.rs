@@ -1,4 +1,4 @@
-//! Waits for changes that the service completes asynchronously, after it has responded.
+//! The `--wait` option, for changes that the service completes asynchronously, after it has responded.
 
 mod other_region;
 
@@ -7,18 +7,17 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
-use kms_proto::kms::v1::{DescribeKeyRequest, KeyMetadata};
-use tokio::time::{Instant, sleep, timeout};
+use kms_proto::kms::v1::KeyMetadata;
+use tokio::time::timeout;
 
+use crate::actions::keys::describe;
+use crate::actions::wait::until;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::parse;
 use crate::session::Session;
 
 pub(crate) use other_region::OtherRegion;
-
-/// The polling interval.
-const INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a command without `--wait` checks whether the other region is reachable. A healthy region
 /// responds much sooner.
@@ -78,39 +77,4 @@ impl Wait {
         };
         until(what, limit, check).await
     }
-}
-
-/// Repeats `check` until it succeeds. After `limit`, fails with a message that names `what` and the last
-/// error.
-pub(crate) async fn until<T>(
-    what: &str,
-    limit: Duration,
-    mut check: impl AsyncFnMut() -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let deadline = Instant::now() + limit;
-    loop {
-        match check().await {
-            Err(_) if Instant::now() + INTERVAL < deadline => sleep(INTERVAL).await,
-            Err(state) => {
-                let seconds = limit.as_secs();
-                return Err(Failure::NotYet(format!(
-                    "timed out after {seconds} s waiting for {what}: {state}"
-                )));
-            }
-            settled => return settled,
-        }
-    }
-}
-
-/// Calls DescribeKey and returns the key's metadata.
-pub(crate) async fn describe(connection: &Connection, key_id: &str) -> Result<KeyMetadata, Failure> {
-    let request = DescribeKeyRequest {
-        key_id: key_id.to_owned(),
-        grant_tokens: Vec::new(),
-    };
-    connection
-        .call(request)
-        .await?
-        .key_metadata
-        .ok_or(Failure::Incomplete("KeyMetadata"))
 }

@@ -1,7 +1,7 @@
 //! `kmsctl backup`: creates, verifies and requires backups, and recovers keys from them.
 
 mod recover_key;
-pub(crate) mod rehearsals;
+mod rehearsals;
 mod store;
 
 use std::fs::File;
@@ -157,7 +157,9 @@ async fn create(session: &Session, out: &Path) -> Result<Checked, Failure> {
 /// Has a node write a backup to its configured location.
 async fn store(session: &Session) -> Result<(), Failure> {
     let connection = session.admin(STORE_TIMEOUT)?;
-    let stored = connection.call_with_progress(StoreBackupRequest {}).await;
+    let stored = connection
+        .call_with_progress(StoreBackupRequest {}, output::print_stderr)
+        .await;
     let stored = stored.map_err(|failure| match failure.exit_code() {
         // The general advice for these is to repeat the request id, which has no effect on this call.
         ExitCode::Unavailable if !matches!(failure, Failure::Unreachable { .. }) => {
@@ -183,7 +185,9 @@ async fn require(session: &Session, required: bool, yes: bool) -> Result<(), Fai
     let request = RequireBackupRequest { required };
     let response = if required {
         // A retry would wait for the store again, and end in a timeout that hides the reason.
-        connection.call_with_progress(request).await?
+        connection
+            .call_with_progress(request, output::print_stderr)
+            .await?
     } else {
         connection.call(request).await?
     };

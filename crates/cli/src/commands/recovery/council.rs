@@ -1,14 +1,13 @@
 //! `kmsctl council`: manages the set of regions that vote on membership and failover.
 
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::{
-    AdmitToCouncilRequest, Council, DismissFromCouncilRequest, FormCouncilRequest, GetCouncilRequest,
-};
+use kms_proto::admin::v1::{AdmitToCouncilRequest, Council, DismissFromCouncilRequest, FormCouncilRequest};
 use serde_json::{Value, json};
 
 use super::refound::Refound;
+use crate::actions::council::get_council;
+use crate::approval::approval_instructions;
 use crate::confirm::confirm;
-use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::Column;
 use crate::session::{Session, TIMEOUT};
@@ -130,10 +129,6 @@ impl CouncilCommand {
     }
 }
 
-pub(crate) async fn get_council(connection: &Connection) -> Result<Option<Council>, Failure> {
-    Ok(connection.call(GetCouncilRequest {}).await?.council)
-}
-
 fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost: bool) -> String {
     let members = council.unwrap_or_default().members;
     let is_live = members
@@ -153,14 +148,6 @@ fn dismissal_warning(council: Option<Council>, region: &str, dismisses_all_lost:
         "{live}This removes {who} from the council. A dismissed region does not vote, and its keys cannot \
          fail over. A region that is dismissed after a failover, without a failback, is fenced and can never \
          return with its old disks. The keys that exist only there are then lost."
-    )
-}
-
-/// The instructions for the first of the two operators that break-glass requires.
-pub(crate) fn approval_instructions(approval: &str) -> String {
-    format!(
-        "Nothing has changed yet. A second operator must repeat the command within 15 minutes with:\n\n  \
-         --break-glass {approval}"
     )
 }
 

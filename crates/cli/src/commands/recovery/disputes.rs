@@ -1,39 +1,15 @@
 //! The disputed settings in `kmsctl disaster review`, `adopt` and `discard`.
 
-use kms_proto::admin::v1::{Dispute, ListDisputesRequest, ListDisputesResponse, SettleDisputesRequest};
+use kms_proto::admin::v1::Dispute;
 use kms_text::count;
 use serde_json::{Value, json};
 
 use super::failback::KeySelection;
+use crate::actions::disputes::{concerns, fetch, fetch_page, settle_each};
 use crate::failure::Failure;
-use crate::session::{Session, TIMEOUT};
-use crate::{json as message, output};
-
-/// The text that the operator confirms before returned values are discarded.
-pub(crate) const DISCARD_WARNING: &str =
-    "The returned values will be discarded. Calls that only they deny will be allowed again.";
-
-/// Returns all open disputes of the region.
-pub(crate) async fn fetch(session: &Session) -> Result<ListDisputesResponse, Failure> {
-    let mut all = fetch_page(session, None, None).await?;
-    while let Some(marker) = all.next_marker.take() {
-        let page = fetch_page(session, None, Some(marker)).await?;
-        all.disputes.extend(page.disputes);
-        all.next_marker = page.next_marker;
-    }
-    Ok(all)
-}
-
-async fn fetch_page(
-    session: &Session,
-    limit: Option<i32>,
-    marker: Option<String>,
-) -> Result<ListDisputesResponse, Failure> {
-    session
-        .admin(TIMEOUT)?
-        .call(ListDisputesRequest { limit, marker })
-        .await
-}
+use crate::json as message;
+use crate::output::{self, notices};
+use crate::session::Session;
 
 /// Tells the operator if disputes are open. This never fails the command that it accompanies.
 pub(super) async fn mention_open(session: &Session) {
@@ -47,7 +23,7 @@ pub(super) async fn mention_open(session: &Session) {
 }
 
 /// Converts disputes to a JSON array.
-pub(crate) fn to_json(disputes: &[Dispute]) -> Value {
+pub(super) fn to_json(disputes: &[Dispute]) -> Value {
     disputes.iter().map(message::of).collect()
 }
 
@@ -101,7 +77,14 @@ pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: b
         arns.extend(own.map(|dispute| dispute.arn.clone()));
     }
     arns.dedup();
-    settle_each(session, &arns, selection.setting.as_deref(), adopt).await?;
+    settle_each(
+        session,
+        &arns,
+        selection.setting.as_deref(),
+        adopt,
+        &mut notices::printer(),
+    )
+    .await?;
 
     // The selected region may still list a dispute that another region has just settled.
     let mut left = fetch(session).await?.disputes;
@@ -124,59 +107,6 @@ pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: b
         ))),
         _ => Ok(()),
     }
-}
-
-/// Settles each resource in the region that manages it. Continues with the other resources when the service rejects one,
-/// and asks for all approvals together.
-pub(crate) async fn settle_each(
-    session: &Session,
-    arns: &[String],
-    setting: Option<&str>,
-    adopt: bool,
-) -> Result<(), Failure> {
-    let connection = session.admin(TIMEOUT)?;
-    let open = fetch(session).await?;
-    let mut unapproved = Vec::new();
-    let mut failures = Vec::new();
-    for arn in arns {
-        let request = SettleDisputesRequest {
-            arn: arn.clone(),
-            setting: setting.map(str::to_owned),
-            adopt,
-        };
-        let elsewhere = managing_region(&open, arn).filter(|region| *region != open.region);
-        let manager = elsewhere.and_then(|region| session.admin_in(region, TIMEOUT));
-
-        match manager.as_ref().unwrap_or(&connection).call(request).await {
-            Ok(_) => {}
-            Err(Failure::ApprovalRequired(requests)) => unapproved.extend(requests),
-            Err(failure @ Failure::Service { .. }) => {
-                if arns.len() > 1 {
-                    output::print_stderr(&format!("{arn}: {failure}"));
-                }
-                failures.push(failure);
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-
-    if !unapproved.is_empty() {
-        return Err(Failure::ApprovalRequired(unapproved));
-    }
-    failures.pop().map_or(Ok(()), Err)
-}
-
-/// The region that can settle the disputes of `arn`. Those of an unlinked key exist only in the region of its ARN.
-fn managing_region<'a>(open: &'a ListDisputesResponse, arn: &'a str) -> Option<&'a str> {
-    match open.disputes.iter().find(|dispute| concerns(dispute, arn)) {
-        Some(dispute) => Some(&dispute.managing_region),
-        None => arn.split(':').nth(3),
-    }
-}
-
-/// Whether a dispute concerns the resource of `arn`, or another region's copy of it.
-fn concerns(dispute: &Dispute, arn: &str) -> bool {
-    dispute.arn.split(':').skip(4).eq(arn.split(':').skip(4))
 }
 
 #[cfg(test)]

@@ -12,14 +12,15 @@ use kms_proto::kms::v1::{
 use kms_text::count;
 use serde_json::{Value, json};
 
-use super::failback::{check_accounts_arrived, give_back};
-use super::failover::{PROMOTION_TIMEOUT, fail_over};
-use crate::commands::multi_region::replication::with_refusals;
-use crate::commands::multi_region::wait::{describe, until};
+use crate::actions::failback::{check_accounts_arrived, give_back};
+use crate::actions::failover::{PROMOTION_TIMEOUT, fail_over};
+use crate::actions::keys::describe;
+use crate::actions::wait::until;
 use crate::confirm::confirm;
 use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
-use crate::output::{self, Column};
+use crate::output::keys::with_refusals;
+use crate::output::{self, Column, notices};
 use crate::session::Session;
 
 /// The number of test keys.
@@ -158,7 +159,7 @@ impl DrillRun<'_> {
             dry_run,
             ..Default::default()
         };
-        let response = fail_over(&self.admin, request).await?;
+        let response = fail_over(&self.admin, request, &mut notices::printer()).await?;
         let successors = response
             .successors
             .into_iter()
@@ -231,7 +232,7 @@ impl DrillRun<'_> {
             // disabled key never moves.
             let mut left = None;
             let give_back_all = async || {
-                let outcome = give_back(&admin, lost).await?;
+                let outcome = give_back(&admin, lost, &mut notices::printer()).await?;
                 given_back += outcome.moving;
                 left = None;
                 check_accounts_arrived(&outcome, lost)?;

@@ -1,53 +1,41 @@
 //! `kmsctl disaster settle`, `adopt`, `discard` and `give-back`: the steps after a lost region has
 //! returned.
 
-use std::time::Duration;
-
 use clap::Args;
-use kms_proto::admin::v1::{
-    DescribeReplicationRequest, GiveBackKeysRequest, GiveBackKeysResponse, ListUndoneChangesRequest,
-    SettleLossRequest, SettleLossResponse, SettleUndoneChangesRequest, UndoneChanges,
-};
+use kms_proto::admin::v1::ListUndoneChangesRequest;
 use kms_text::count;
 use serde_json::{Value, json};
 
 use super::disputes;
-use crate::commands::multi_region::replication::REFUSED;
+use crate::actions::failback::{check_accounts_arrived, fail_back, settle_split_brain};
+use crate::actions::rolled_back::{Keys, settle_keys};
 use crate::confirm::confirm;
-use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::floor::require_floor;
-use crate::output::Column;
+use crate::json as message;
+use crate::output::keys::REFUSED;
+use crate::output::rolled_back::describe_changes;
+use crate::output::{self, Column, notices};
 use crate::pages::{self, Page};
-use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
-use crate::{json as message, output};
-
-/// The time limit for `settle`, which fetches and verifies all resolutions.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The time limit for one `give-back` request, which starts up to a thousand moves.
-const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The text that the operator confirms before rolled-back changes are discarded.
-pub(crate) const DISCARD_WARNING: &str =
-    "The rolled-back changes will be discarded, and cannot be adopted afterwards.";
+use crate::warnings::{
+    DISCARD_CHANGES_WARNING, DISCARD_VALUES_WARNING, give_back_warning, split_brain_warning,
+};
 
 /// The rolled-back changes or disputes that are adopted or discarded.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Debug)]
 pub(crate) struct KeySelection {
     /// Keys with rolled-back changes as ACCOUNT/KEY_ID, or resources with disputes as ARNs
     #[arg(required_unless_present_any = ["all", "all_disputes"], value_name = "RESOURCE")]
-    pub(crate) keys: Vec<String>,
+    pub(super) keys: Vec<String>,
     /// Select all rolled-back changes, but no disputes
     #[arg(long, conflicts_with = "keys")]
-    pub(crate) all: bool,
+    all: bool,
     /// Select all disputes of the resources that this region manages
     #[arg(long, conflicts_with_all = ["keys", "all"])]
-    pub(crate) all_disputes: bool,
+    pub(super) all_disputes: bool,
     /// Settle only this disputed setting, such as `policy` or `tag:KEY`
     #[arg(long, conflicts_with_all = ["all", "all_disputes"])]
-    pub(crate) setting: Option<String>,
+    pub(super) setting: Option<String>,
 }
 
 impl KeySelection {
@@ -123,7 +111,7 @@ pub(super) fn report(response: &Value) -> Option<String> {
 }
 
 /// Returns the rolled-back changes as the JSON of ListUndoneChanges.
-pub(crate) async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
+pub(super) async fn fetch(session: &Session, page: &Page) -> Result<Value, Failure> {
     let connection = session.admin(TIMEOUT)?;
     let fetched = page.fetch("Keys", async |limit, marker| {
         let request = ListUndoneChangesRequest { limit, marker };
@@ -132,84 +120,19 @@ pub(crate) async fn fetch(session: &Session, page: &Page) -> Result<Value, Failu
     fetched.await
 }
 
-/// Adds the member `Undone` to a row: a short description of each rolled-back change.
-pub(crate) fn describe_changes(row: &Value) -> Value {
-    let mut undone = Vec::new();
-    match row["RotationPeriodDays"].as_u64() {
-        Some(0) => undone.push("automatic rotation turned off".to_owned()),
-        Some(days) => undone.push(format!("automatic rotation every {days} days")),
-        None => {}
-    }
-    match row["OnDemandRotations"].as_u64() {
-        None | Some(0) => {}
-        Some(rotations) => undone.push(count(rotations, "on-demand rotation")),
-    }
-    for region in pages::rows(row, "ReplicaRegions")
-        .iter()
-        .filter_map(Value::as_str)
-    {
-        undone.push(format!("a replica in {region}"));
-    }
-    if let Some(region) = row["MovedTo"].as_str() {
-        undone.push(format!("the move to {region}"));
-    }
-    if let Some(id) = row["ImportedMaterialId"].as_str() {
-        undone.push(format!("the import of material {id}"));
-    }
-    for setting in pages::rows(row, "Settings").iter().filter_map(Value::as_str) {
-        undone.push(format!("the {setting}"));
-    }
-    let mut row = row.clone();
-    row["Undone"] = json!(undone.join(", "));
-    row
-}
-
-/// Applies the selected keys' rolled-back changes again if `adopt` is true, and otherwise discards them.
-/// Returns the changes that remain.
-pub(crate) async fn settle_keys(
-    session: &Session,
-    selection: &KeySelection,
-    adopt: bool,
-) -> Result<Vec<Value>, Failure> {
-    let all = if selection.all {
-        fetch(session, &Page::ALL).await?
-    } else {
-        Value::Null
-    };
-    let all = pages::rows(&all, "Keys").iter();
-    let all = all.filter_map(|row| row["Key"].as_str().map(str::to_owned));
-
-    let connection = session.admin(TIMEOUT)?;
-    let mut left: Vec<UndoneChanges> = Vec::new();
-    let mut refused = None;
-    for key in all.chain(selection.keys.iter().cloned()) {
-        let request = SettleUndoneChangesRequest { key, adopt };
-        match connection.call(request).await {
-            Ok(response) => left.extend(response.left),
-            // Continue with the other keys when the service rejects one.
-            Err(failure @ Failure::Service { .. }) => {
-                let earlier = refused.replace(failure);
-                if let Some(earlier) = earlier {
-                    output::print_stderr(&earlier.to_string());
-                }
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-
-    if let Some(failure) = refused {
-        return Err(failure);
-    }
-    Ok(left.iter().map(message::of).collect())
-}
-
 /// Runs `adopt` or `discard`, and prints the changes that remain.
-pub(crate) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
+pub(super) async fn settle(session: &Session, selection: &KeySelection, adopt: bool) -> Result<(), Failure> {
     if selection.selects_disputes()? {
         return disputes::settle(session, selection, adopt).await;
     }
 
-    let left = settle_keys(session, selection, adopt).await?;
+    let keys = if selection.all {
+        Keys::All
+    } else {
+        Keys::Named(&selection.keys)
+    };
+    let left = settle_keys(session, keys, adopt, &mut notices::printer()).await?;
+    let left: Vec<Value> = left.iter().map(message::of).collect();
     disputes::mention_open(session).await;
     output::print(session.format(), &json!({ "Left": left }), || {
         let rows: Vec<Value> = left.iter().map(describe_changes).collect();
@@ -228,31 +151,13 @@ impl Discard {
     /// Discards the selected rolled-back changes or returned values.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let warning = if self.selection.selects_disputes()? {
-            disputes::DISCARD_WARNING
+            DISCARD_VALUES_WARNING
         } else {
-            DISCARD_WARNING
+            DISCARD_CHANGES_WARNING
         };
         confirm(warning, self.yes)?;
         settle(session, &self.selection, false).await
     }
-}
-
-/// Describes what resolving a split brain does, for the operator to confirm.
-pub(crate) fn split_brain_warning(keep: &str) -> String {
-    format!(
-        "This region will take over the state of keys, accounts and access keys from {keep}. Key settings \
-         that were changed only here are rolled back (see `kmsctl disaster review`), and access keys that \
-         were created only here become inactive. Data encrypted here can still be decrypted, but the owner \
-         of an imported key may have to reimport its material."
-    )
-}
-
-/// Makes the region follow `keep`, without asking for confirmation.
-pub(crate) async fn settle_split_brain(session: &Session, keep: &str) -> Result<SettleLossResponse, Failure> {
-    let request = SettleLossRequest {
-        keep: keep.to_owned(),
-    };
-    session.admin(SETTLE_TIMEOUT)?.call(request).await
 }
 
 impl Settle {
@@ -270,24 +175,12 @@ impl Settle {
     }
 }
 
-/// Describes what a failback does, for the operator to confirm.
-pub(crate) fn give_back_warning(region: &str) -> String {
-    format!(
-        "The primary keys and the accounts that this region took over from {region} will move back to it."
-    )
-}
-
-/// Fails back to `region`, without asking for confirmation.
-pub(crate) async fn fail_back(session: &Session, region: &str) -> Result<GiveBackKeysResponse, Failure> {
-    give_back(&session.admin(GIVE_BACK_TIMEOUT)?, region).await
-}
-
 impl GiveBack {
     /// Moves back all primary keys and accounts that were taken over from the region. Fails unless all have moved.
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let region = &self.region;
         confirm(&give_back_warning(region), self.yes)?;
-        let outcome = fail_back(session, region).await?;
+        let outcome = fail_back(session, region, &mut notices::printer()).await?;
         let value = message::of(&outcome);
         output::print(session.format(), &value, || {
             let mut lines = Vec::new();
@@ -322,75 +215,5 @@ impl GiveBack {
                 count(unfinished, "key")
             ))),
         }
-    }
-}
-
-/// Fails if repeating the failback can still move accounts.
-pub(crate) fn check_accounts_arrived(outcome: &GiveBackKeysResponse, region: &str) -> Result<(), Failure> {
-    if outcome.unfinished_accounts == 0 {
-        return Ok(());
-    }
-    Err(Failure::NotYet(format!(
-        "{region} does not manage {} yet ({}): repeat the command",
-        count(outcome.unfinished_accounts, "account"),
-        outcome.accounts_problem()
-    )))
-}
-
-/// Requests the failback of all keys and accounts, page by page, and returns the totals of the responses. Stops early if the
-/// region answers none of the moves that a page has started, because a key cannot change while it moves.
-pub(crate) async fn give_back(
-    connection: &Connection,
-    region: &str,
-) -> Result<GiveBackKeysResponse, Failure> {
-    require_floor(connection).await?;
-
-    let mut sum = GiveBackKeysResponse::default();
-    let mut progress = ProgressLines::start();
-    loop {
-        let request = GiveBackKeysRequest {
-            region: region.to_owned(),
-            marker: sum.next_marker.take(),
-            keeps_imported_material: false,
-        };
-        let page = connection.call(request).await?;
-        let has_stalled = page.moving > 0 && page.unfinished > 0 && page.moved() == 0 && page.declined == 0;
-
-        sum.moving += page.moving;
-        sum.moved = Some(sum.moved() + page.moved());
-        sum.unfinished += page.unfinished;
-        sum.declined += page.declined;
-        sum.refused.extend(page.refused);
-        sum.moved_accounts += page.moved_accounts;
-        sum.unfinished_accounts += page.unfinished_accounts;
-        sum.accounts_problem = page.accounts_problem;
-
-        let Some(marker) = page.next_marker.filter(|_| !has_stalled) else {
-            return Ok(sum);
-        };
-        let line = if marker.is_empty() {
-            describe_catch_up(connection, region).await
-        } else {
-            format!("{} moved to {region}", count(sum.moved(), "key"))
-        };
-        progress.report(&format!("In progress: {line}"));
-        sum.next_marker = Some(marker);
-    }
-}
-
-/// Says how far `region` is behind, or only that it is if the number cannot be read.
-async fn describe_catch_up(connection: &Connection, region: &str) -> String {
-    let request = DescribeReplicationRequest {
-        limit: Some(1),
-        ..Default::default()
-    };
-    let peers = connection.call(request).await.unwrap_or_default().peers;
-
-    match peers.iter().find(|peer| peer.region == region) {
-        Some(peer) => format!(
-            "{region} is catching up, with {} left",
-            count(peer.outbox_depth, "record")
-        ),
-        None => format!("{region} is catching up"),
     }
 }

@@ -3,38 +3,24 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use kms_proto::admin::v1::{
-    GetLossesRequest, GetLossesResponse, PromoteAfterLossRequest, PromoteAfterLossResponse,
-    ReprieveKeyRequest,
-};
+use kms_proto::admin::v1::{PromoteAfterLossRequest, PromoteAfterLossResponse, ReprieveKeyRequest};
 use kms_text::count;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use super::drill::Drill;
 use super::failback;
 use super::failback::{Discard, GiveBack, KeySelection, Settle};
 use super::lost_revocations::{self, RevocationsCommand};
 use super::readiness::Readiness;
-use crate::commands::recovery::council::approval_instructions;
+use crate::actions::failover::{get_losses, promote};
+use crate::approval::approval_instructions;
 use crate::confirm::confirm;
-use crate::connection::{Connection, Repeat};
 use crate::failure::Failure;
-use crate::output::Column;
+use crate::json as message;
+use crate::output::{self, Column, notices};
 use crate::pages::{self, Page};
-use crate::progress::ProgressLines;
 use crate::session::{Session, TIMEOUT};
-use crate::{json as message, output};
-
-/// The time limit for the call that starts a failover. The server collects votes, and may then wait for the keys to
-/// have a primary.
-pub(crate) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(90);
-
-/// How long a command follows a failover that makes no progress.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// How often it checks the progress.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+use crate::warnings::failover_warning;
 
 /// Commands after the loss of a region.
 #[derive(Debug, Subcommand)]
@@ -241,91 +227,6 @@ async fn reprieve(session: &Session, key: &str, reason: &str) -> Result<(), Fail
     output::done(session.format(), &message_text)
 }
 
-/// Describes what a failover or a readmission does, for the operator to confirm.
-pub(crate) fn warning(request: &PromoteAfterLossRequest) -> String {
-    let lost = request.lost.join(", ");
-    match request.break_glass {
-        None if request.readmits => format!(
-            "{lost} will rejoin the council and receive the changes that it missed. Its primary keys and \
-             accounts move to the other regions. The vote cannot be undone."
-        ),
-        Some(_) => {
-            "ALL other regions will be declared lost. Any that are still running keep accepting writes \
-                    (split brain) until you run `kmsctl disaster settle` in each."
-                .to_owned()
-        }
-        None => format!(
-            "The primary keys of {lost} will fail over to other regions, even if they are still being \
-             served there. Its last changes may be missing or rolled back. The vote cannot be undone."
-        ),
-    }
-}
-
-/// Sends a failover, a readmission or their dry run, without asking for confirmation.
-pub(crate) async fn promote(
-    session: &Session,
-    request: PromoteAfterLossRequest,
-) -> Result<PromoteAfterLossResponse, Failure> {
-    fail_over(&session.admin(PROMOTION_TIMEOUT)?, request).await
-}
-
-/// Sends the request, and waits until the keys have a primary, for as long as they make progress.
-pub(crate) async fn fail_over(
-    connection: &Connection,
-    request: PromoteAfterLossRequest,
-) -> Result<PromoteAfterLossResponse, Failure> {
-    let request = PromoteAfterLossRequest {
-        returns_early: true,
-        ..request
-    };
-    let mut progress = ProgressLines::start();
-    let mut response = connection.call_with(Repeat::Unsafe, request).await?;
-
-    let mut unfinished = response.unfinished.take().unwrap_or(0);
-    let mut silent: Vec<String> = Vec::new();
-    let mut progressed_at = Instant::now();
-    while unfinished > 0 {
-        let keys = count(unfinished, "key");
-        if progressed_at.elapsed() >= STALL_TIMEOUT {
-            return Err(Failure::NotYet(format!(
-                "resolution {} has passed, but the failover of {keys} has made no progress for {} s: `kmsctl disaster \
-                 status` shows the unreachable regions",
-                response.resolution,
-                STALL_TIMEOUT.as_secs()
-            )));
-        }
-        progress.report(&format!("In progress: {keys} left to fail over"));
-        sleep(POLL_INTERVAL).await;
-
-        // The failover continues although a call fails, so that only counts as a lack of progress.
-        match connection.call(GetLossesRequest {}).await {
-            Ok(losses) => {
-                // The number also changes when a region stops or resumes responding, which is no progress.
-                let left = count_unfinished(&response, &losses);
-                if left < unfinished && losses.silent == silent {
-                    progressed_at = Instant::now();
-                }
-                unfinished = left;
-                silent = losses.silent;
-            }
-            Err(failure) => output::print_stderr(&format!("Cannot read the progress: {failure}")),
-        }
-    }
-    Ok(response)
-}
-
-/// Counts the keys that are still failing over. That includes all keys of a successor that does not respond.
-fn count_unfinished(failover: &PromoteAfterLossResponse, losses: &GetLossesResponse) -> u64 {
-    let unknown: u64 = failover
-        .successors
-        .iter()
-        .filter(|successor| losses.silent.contains(&successor.region))
-        .map(|successor| successor.keys)
-        .sum();
-
-    losses.failing_over().max(unknown)
-}
-
 impl Promote {
     async fn run(&self, session: &Session) -> Result<(), Failure> {
         let request = PromoteAfterLossRequest {
@@ -342,9 +243,9 @@ impl Promote {
         };
         let changes_nothing = self.dry_run || self.break_glass.as_deref() == Some("");
         if !changes_nothing {
-            confirm(&warning(&request), self.yes)?;
+            confirm(&failover_warning(&request), self.yes)?;
         }
-        let response = promote(session, request).await?;
+        let response = promote(session, request, &mut notices::printer()).await?;
         let value = message::of(&response);
         output::print(session.format(), &value, || self.text(&response, &value))
     }
@@ -390,14 +291,6 @@ impl Promote {
         }
         text
     }
-}
-
-pub(crate) async fn get_losses(session: &Session) -> Result<GetLossesResponse, Failure> {
-    let connection = session.admin(Duration::from_secs(20))?;
-    let mut losses = connection.call(GetLossesRequest {}).await?;
-    // Only a running command needs this number, so it is not part of the output.
-    losses.failing_over = None;
-    Ok(losses)
 }
 
 async fn status(session: &Session) -> Result<(), Failure> {

@@ -1,35 +1,18 @@
 //! `kmsctl disaster revocations`: lists, applies or discards the revocations that a restore has undone.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
-use kms_proto::admin::v1::{
-    ListLostRevocationsRequest, SettleLostRevocationsRequest, SettleLostRevocationsResponse,
-};
+use kms_proto::admin::v1::SettleLostRevocationsRequest;
 use kms_text::count;
 use serde_json::Value;
 
+use crate::actions::lost_revocations;
 use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::Column;
+use crate::output::lost_revocations::{COLUMNS, show};
 use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
 use crate::{json as message, output};
-
-/// The time limit for settling all revocations, each of which takes one log entry.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// The size limit of a response, which can have a policy for each item.
-const RESPONSE_BYTES_MAX: usize = 128 << 20;
-
-const COLUMNS: &[Column] = &[
-    ("ID", "/Id"),
-    ("CAN GRANT", "/CanGrant"),
-    ("ACCEPTED", "/Accepted"),
-    ("ACTION", "/Action"),
-    ("NOTE", "/Obstacle"),
-];
 
 /// The subcommands of `kmsctl disaster revocations`.
 #[derive(Debug, Subcommand)]
@@ -93,7 +76,7 @@ impl Selection {
             all: self.all,
             apply,
         };
-        let response = send(session, request).await?;
+        let response = lost_revocations::settle(session, request).await?;
 
         let value = message::of(&response);
         output::print(session.format(), &value, || {
@@ -119,69 +102,28 @@ impl Selection {
     }
 }
 
-pub(crate) async fn send(
-    session: &Session,
-    request: SettleLostRevocationsRequest,
-) -> Result<SettleLostRevocationsResponse, Failure> {
-    let connection = session.admin(SETTLE_TIMEOUT)?;
-    connection.call_large(request, RESPONSE_BYTES_MAX).await
-}
-
-/// Returns the lost revocations as the JSON of ListLostRevocations.
-pub(crate) async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
+/// Returns the selected pages as the JSON of ListLostRevocations.
+pub(super) async fn fetch(connection: &Connection, page: &Page) -> Result<Value, Failure> {
     let fetched = page.fetch("Revocations", async |limit, marker| {
-        let request = ListLostRevocationsRequest { limit, marker };
         Ok(message::of(
-            &connection.call_large(request, RESPONSE_BYTES_MAX).await?,
+            &lost_revocations::fetch_page(connection, limit, marker).await?,
         ))
     });
     fetched.await
 }
 
-/// Describes lost revocations, and how to settle them. Returns `None` if there are none.
-pub(super) fn report(rows: &[Value]) -> Option<String> {
-    (!rows.is_empty()).then(|| {
-        format!(
-            "The restore has undone these revocations. Settle them with `kmsctl disaster revocations apply` or \
-             `discard` in the restored region.\n\n{}",
-            output::list(rows, COLUMNS)
-        )
-    })
-}
-
-/// Shows a restored region's lost revocations on standard error, so that they appear even with `--yes` or
-/// JSON output. A failure is only a warning, because the region's fence waits for them anyway.
-///
-/// Returns the number of items that an operator could apply now, and has not decided.
-pub(crate) async fn show(connection: Result<Connection, Failure>) -> usize {
-    let response = match connection {
-        Ok(connection) => fetch(&connection, &Page::ALL).await,
-        Err(failure) => Err(failure),
-    };
-    let response = match response {
-        Ok(response) => response,
-        Err(failure) => {
-            output::print_stderr(&format!(
-                "warning: cannot list the lost revocations, so run `kmsctl disaster revocations list` in the \
-                 restored region: {failure}"
-            ));
-            return 0;
-        }
-    };
-
-    let rows = pages::rows(&response, "Revocations");
-    if let Some(report) = report(rows) {
-        output::print_stderr(&format!("{report}\n"));
-    }
-    let is_undecided =
-        |row: &&Value| row["HoldsFence"] == true && row["Accepted"] != true && row["Obstacle"].is_null();
-    rows.iter().filter(is_undecided).count()
-}
-
 /// Shows the lost revocations of a region that is about to join the council again, and fails if some are undecided. Its
 /// keys then get other primaries, so it could no longer apply their policies, tags and aliases.
 pub(crate) async fn require_decisions(session: &Session, region: &str) -> Result<(), Failure> {
-    match show(connect_to(session, region)).await {
+    let listed = async { lost_revocations::fetch_all(&connect_to(session, region)?).await }.await;
+    show(&listed);
+
+    // Only the items that an operator could apply now count.
+    let undecided = listed
+        .iter()
+        .flatten()
+        .filter(|item| item.holds_fence && !item.accepted && item.obstacle.is_none());
+    match undecided.count() {
         0 => Ok(()),
         undecided => Err(Failure::Undecided(format!(
             "{region} has {} to apply or discard first; nothing was changed",

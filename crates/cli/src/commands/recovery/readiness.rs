@@ -1,32 +1,31 @@
-//! `kmsctl disaster readiness`: has two regions decide the same sample calls, and reports where they differ.
+//! `kmsctl disaster readiness`: prints where a region and its stand-in would decide calls differently.
 
-mod report;
+use std::path::Path;
 
-use std::time::Duration;
-
-use kms_proto::admin::v1::{
-    AccessSample, EvaluateAccessSamplesRequest, EvaluateAccessSamplesResponse, ListAccessSamplesRequest,
-    ListAccessSamplesResponse,
-};
-use serde::Deserialize;
+use kms_text::{count, shell_word};
 use serde_json::Value;
 
-use self::report::Report;
-use crate::commands::migrate::previous_services;
-use crate::connection::Connection;
+use crate::actions::readiness::{Outage, TIMEOUT};
 use crate::failure::Failure;
+use crate::output::{self, Column};
+use crate::pages;
 use crate::session::Session;
-use crate::{output, pages};
+use crate::sites::nodes::previous_services;
 
-/// The time limit of each call.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// The rows of one finding that the text shows.
+const PRINTED_ROWS_MAX: usize = 10;
 
-/// A response can contain a policy for each action of each sample.
-const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
+const COLUMNS: &[Column] = &[
+    ("KEY", "/Key"),
+    ("LAST USED", "/LastUsedAt"),
+    ("ALIAS", "/Alias"),
+    ("PRINCIPAL", "/Principal"),
+    ("EXAMPLE", "/Example"),
+    ("ACTIONS", "/Actions"),
+];
 
 /// Arguments of `kmsctl disaster readiness`.
-#[derive(clap::Args, Debug, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+#[derive(clap::Args, Debug)]
 #[command(after_help = "\
 This changes nothing. Both regions must be up, and each needs a context with its name and the role auditor
 or operator. The exit code is 10 if anything is listed. See docs/operations/prepare.md.
@@ -49,14 +48,16 @@ impl Readiness {
                 "--endpoint cannot be used, because this command calls two regions".to_owned(),
             ));
         }
-        let mut report = Box::pin(self.report(session, &self.lost, &self.to)).await?;
+        let outage = Outage {
+            lost: self.lost.clone(),
+            to: self.to.clone(),
+        };
+        let mut report = Box::pin(outage.report(session, &self.lost, &self.to)).await?;
         let previous = previous_services(&session.admin_of(&self.lost, TIMEOUT)?).await?;
         report["PreviousKms"] = previous.clone().into();
         output::print(session.format(), &report, || {
             let notes = previous.iter().map(|account| format!("Old ciphertexts of account {account} also depend on the previous KMS: see `kmsctl migrate status`.\n"));
-            notes
-                .chain([report::text(&report, session.config_argument())])
-                .collect()
+            notes.chain([text(&report, session.config_argument())]).collect()
         })?;
         if pages::rows(&report, "Findings").is_empty() {
             Ok(())
@@ -64,79 +65,67 @@ impl Readiness {
             Err(Failure::Unhealthy)
         }
     }
+}
 
-    /// Returns the report as JSON.
-    pub(crate) async fn report(
-        &self,
-        session: &Session,
-        lost_context: &str,
-        to_context: &str,
-    ) -> Result<Value, Failure> {
-        if self.lost == self.to {
-            return Err(Failure::Usage(format!(
-                "{} cannot stand in for itself",
-                self.lost
-            )));
+fn string<'a>(value: &'a Value, member: &str) -> &'a str {
+    value[member].as_str().unwrap_or_default()
+}
+
+/// Formats a report for the terminal. Its commands pass `config` as `--config`.
+fn text(report: &Value, config: Option<&Path>) -> String {
+    let findings = pages::rows(report, "Findings");
+    let mut paragraphs: Vec<String> = findings
+        .iter()
+        .map(|finding| finding_text(finding, config))
+        .collect();
+    let next = if report["Truncated"] == true {
+        "The report is incomplete: fix these, and run it again."
+    } else if findings.is_empty() {
+        "Both regions decided all of them alike."
+    } else {
+        "Review each command before you run it, and then run the report again."
+    };
+    paragraphs.push(format!(
+        "{} for {} standing in for {}, from {}.\n{next}",
+        count(findings.len(), "finding"),
+        string(report, "To"),
+        string(report, "Lost"),
+        count(&report["Samples"], "sample call"),
+    ));
+    paragraphs.join("\n\n")
+}
+
+fn finding_text(finding: &Value, config: Option<&Path>) -> String {
+    let effect = string(finding, "Effect").replace('_', " ").to_uppercase();
+    let mut lines = vec![format!("{effect}: {}", string(finding, "Summary"))];
+
+    let rows = pages::rows(finding, "Affected");
+    let (shown, hidden) = rows.split_at(rows.len().min(PRINTED_ROWS_MAX));
+    if !shown.is_empty() {
+        lines.extend(output::list(shown, COLUMNS).lines().map(str::to_owned));
+    }
+    if !hidden.is_empty() {
+        lines.push(format!("`--output json` lists {} more.", hidden.len()));
+    }
+
+    lines.push(string(finding, "Advice").to_owned());
+    let commands = pages::rows(finding, "Commands");
+    if let Some(account) = finding["AccountId"].as_str()
+        && !commands.is_empty()
+    {
+        lines.push(format!("With a context of account {account}:"));
+    }
+
+    let config = config.map(|path| path.display().to_string());
+    for command in commands {
+        let mut words = vec!["kmsctl"];
+        if let Some(path) = &config {
+            words.extend(["--config", path.as_str()]);
         }
-
-        let lost = session.admin_of(lost_context, TIMEOUT)?;
-        let stand_in = session.admin_of(to_context, TIMEOUT)?;
-
-        let mut report = Report::default();
-        for (region, connection) in [(&self.to, &stand_in), (&self.lost, &lost)] {
-            let mut marker = None;
-            loop {
-                let page = Box::pin(self.list(connection, marker)).await?;
-                if page.region != *region {
-                    return Err(Failure::Usage(format!(
-                        "the context for {region} leads to {}: correct kmsctl.toml",
-                        page.region
-                    )));
-                }
-
-                if *region == self.to && !page.stands_in {
-                    report.add_not_configured(&self.lost, &self.to);
-                }
-                if !page.samples.is_empty() {
-                    let (before, during) = tokio::try_join!(
-                        Box::pin(self.evaluate(&lost, &page.samples)),
-                        Box::pin(self.evaluate(&stand_in, &page.samples)),
-                    )?;
-                    report.compare(&page.samples, &before, &during)?;
-                }
-
-                marker = page.next_marker;
-                if marker.is_none() || report.is_full() {
-                    break;
-                }
-            }
-        }
-        Ok(report.to_json(&self.lost, &self.to))
+        words.extend(["-c", string(command, "Region")]);
+        words.extend(pages::rows(command, "Arguments").iter().filter_map(Value::as_str));
+        let quoted: Vec<String> = words.into_iter().map(shell_word).collect();
+        lines.push(format!("  {}", quoted.join(" ")));
     }
-
-    async fn list(
-        &self,
-        region: &Connection,
-        marker: Option<String>,
-    ) -> Result<ListAccessSamplesResponse, Failure> {
-        let request = ListAccessSamplesRequest {
-            lost: self.lost.clone(),
-            stand_in: self.to.clone(),
-            marker,
-        };
-        region.call(request).await
-    }
-
-    async fn evaluate(
-        &self,
-        region: &Connection,
-        samples: &[AccessSample],
-    ) -> Result<EvaluateAccessSamplesResponse, Failure> {
-        let request = EvaluateAccessSamplesRequest {
-            lost: self.lost.clone(),
-            stand_in: self.to.clone(),
-            samples: samples.to_vec(),
-        };
-        region.call_large(request, RESPONSE_BYTES_MAX).await
-    }
+    lines.join("\n  ")
 }

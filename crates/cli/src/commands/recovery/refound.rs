@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use kms_proto::admin::v1::{RefoundCouncilRequest, RefoundCouncilResponse};
 
-use crate::commands::recovery::council::approval_instructions;
+use crate::approval::approval_instructions;
 use crate::commands::recovery::lost_revocations;
 use crate::confirm::confirm;
 use crate::connection::Repeat;

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kms_diagnosis::short_duration;
-use kms_proto::admin::v1::{ListUndoneChangesRequest, RegionStatusRequest};
+use kms_proto::admin::v1::RegionStatusRequest;
 use kms_text::count;
 use serde_json::{Value, json};
 
-use super::{disputes, failback, lost_revocations, restored_access};
+use super::{disputes, failback, lost_revocations};
 use crate::failure::Failure;
-use crate::json as message;
-use crate::output::{self, Column};
+use crate::output::{self, Column, restored_access};
 use crate::pages::{self, Page};
 use crate::session::{Session, TIMEOUT};
+use crate::{actions, json as message};
 
 /// The time limit for asking another site. The review must stay usable while one is down.
 const OTHER_SITE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ pub(crate) async fn run(session: &Session, page: &Page) -> Result<(), Failure> {
     let mut review = failback::fetch(session, page).await?;
     let (mut disputed, mut lost) = (Vec::new(), Value::Null);
     if page.is_first() {
-        disputed = disputes::fetch(session).await?.disputes;
+        disputed = actions::disputes::fetch(session).await?.disputes;
         lost = Box::pin(fetch_lost_revocations(session)).await?;
         Box::pin(add_other_sites(session, &mut review)).await;
     }
@@ -45,7 +45,7 @@ pub(crate) async fn run(session: &Session, page: &Page) -> Result<(), Failure> {
             failback::report(&review),
             restored_access::report(&review),
             (!disputed.is_empty()).then(|| disputes::report(&disputed)),
-            lost_revocations::report(pages::rows(&review, "LostRevocations")),
+            output::lost_revocations::report(pages::rows(&review, "LostRevocations")),
             report_unlisted(&review),
             report_merged(&review),
             report_unasked(&review),
@@ -87,11 +87,7 @@ async fn add_other_sites(session: &Session, review: &mut Value) {
     let sites = pages::rows(review, "UnaskedSites").to_vec();
     let ask = async |site: &Value| {
         let connection = session.admin_beside(site.as_str()?, OTHER_SITE_TIMEOUT)?;
-        let request = ListUndoneChangesRequest {
-            limit: Some(1),
-            marker: None,
-        };
-        connection.call(request).await.ok()
+        actions::rolled_back::fetch_merged(&connection).await.ok()
     };
     let responses = join_all(sites.iter().map(ask)).await;
 

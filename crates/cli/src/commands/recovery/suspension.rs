@@ -9,9 +9,9 @@ use kms_diagnosis::{diagnose, layout};
 use kms_proto::admin::v1::SuspendFailoverRequest;
 use serde_json::json;
 
-use crate::commands::status::collect;
 use crate::failure::Failure;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::observe::observe;
 use crate::{json as message, output};
 
 /// The result of sending a suspension to every region of the cluster.
@@ -59,7 +59,7 @@ async fn send_to_all(session: &Session, duration_s: u64) -> Result<Outcome, Fail
     }
 
     // The configuration may have the contexts of several clusters.
-    let observations = Box::pin(collect::observe(session)).await?;
+    let observations = Box::pin(observe(session)).await?;
     let summaries = diagnose(&observations).regions;
     let selected = session.context_name()?;
     let own = summaries

@@ -10,13 +10,15 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::LONG_TIMEOUT;
-use crate::commands::seal::nodes::{Node, Nodes};
-use crate::commands::setup::account::{create_account, find_account};
+use crate::actions::accounts::{create_account, find_account};
+use crate::actions::unseal::copy_seals_to_new_nodes;
 use crate::connection::{Connection, Repeat};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::output::{self, notices};
 use crate::session::{Session, TIMEOUT};
-use crate::{json as message, output, parse};
+use crate::sites::seals::{Node, Nodes};
+use crate::{json as message, parse};
 
 /// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -174,7 +176,7 @@ impl Bootstrap {
     /// Bootstraps the region once every node has shown that it has no data. A node that is silent or sealed
     /// might hold the only copy of the region.
     async fn bootstrap_empty_nodes(&self, nodes: &Nodes, region: &str) -> Result<BootstrapResponse, Failure> {
-        nodes.copy_seals_to_new_nodes().await?;
+        copy_seals_to_new_nodes(nodes, &mut notices::printer()).await?;
         let sealed = nodes.nodes.iter().filter(|node| node.seals.sealed);
         let sealed = sealed.map(|node| format!("node {}: {}", node.id, node.status.not_serving_reason()));
         let reasons: Vec<String> = nodes.missing.iter().cloned().chain(sealed).collect();

@@ -1,18 +1,17 @@
 //! `kmsctl region rotate-wrapping-key`, `end-sessions`, `destroy-deleted-keys` and `key-hierarchy`.
 
-pub(in crate::commands) mod progress;
-
 use clap::Args;
 use kms_proto::admin::v1::{
     EndSessionsRequest, KeyHierarchy, RotateWrappingKeyRequest, ScheduleWrappingKeyRotationRequest,
 };
 
-use crate::commands::seal::rotate::RootKeyOptions;
+use crate::actions::key_hierarchy::{CALL_TIMEOUT, fetch};
 use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::output::print_stderr;
+use crate::rotation::RootKeyOptions;
+use crate::rotation::progress::{Patience, print, time};
 use crate::session::Session;
-use progress::{CALL_TIMEOUT, Patience, fetch, print, time};
 
 const END_SESSIONS: &str = "Every session that this region issued before the rotation stops working here, and its \
                             holder must assume the role again. Access keys are not affected.";

@@ -12,12 +12,15 @@ use tonic::Code;
 
 use super::LONG_TIMEOUT;
 use super::{narrow, status};
-use crate::commands::audit::{self, copying::TrailCopy};
+use crate::actions::audit::copying::TrailCopy;
 use crate::confirm::confirm;
 use crate::connection::Repeat;
 use crate::failure::Failure;
+use crate::output::{self, notices};
 use crate::session::{Session, TIMEOUT};
-use crate::{json as message, output, pages};
+use crate::sites::nodes::query_all_nodes;
+use crate::sites::peers::CALL_TIMEOUT;
+use crate::{json as message, pages};
 
 /// How long a membership change waits for a leader election before it fails.
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
@@ -56,7 +59,12 @@ pub(super) async fn add(session: &Session, node: &NodeAddress) -> Result<(), Fai
     let request = AddNodeRequest {
         node: Some(node.clone()),
     };
-    let value = message::of(&session.admin(LONG_TIMEOUT)?.call_with_progress(request).await?);
+    let value = message::of(
+        &session
+            .admin(LONG_TIMEOUT)?
+            .call_with_progress(request, output::print_stderr)
+            .await?,
+    );
     print_members(session, &value)
 }
 
@@ -76,7 +84,7 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
         yes,
     )?;
     require_serving_node(session).await?;
-    let copy = TrailCopy::start(session.admin(audit::TIMEOUT)?, node_id).await?;
+    let copy = TrailCopy::start(session.admin(CALL_TIMEOUT)?, node_id, &mut notices::printer()).await?;
     let request = RemoveNodeRequest {
         node_id,
         store_id: None,
@@ -88,7 +96,7 @@ pub(super) async fn remove(session: &Session, node_id: u64, yes: bool) -> Result
             .await?,
     );
     if let Some(copy) = copy {
-        copy.finish().await;
+        copy.finish(&mut notices::printer()).await;
     }
     print_members(session, &value)
 }
@@ -106,7 +114,7 @@ pub(super) async fn raise_feature_level(
     // The call is idempotent: raising to the current level changes nothing.
     let response = session.admin(TIMEOUT)?.call(request).await?;
     if feature_level.is_none() {
-        let nodes = status::query_all_nodes(session.admin(TIMEOUT)?).await;
+        let nodes = query_all_nodes(session.admin(TIMEOUT)?).await;
         let newest = nodes
             .iter()
             .filter_map(|(_, node)| Some(node.as_ref().ok()?.newest_feature_level))

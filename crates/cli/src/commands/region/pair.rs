@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::narrow;
-use crate::commands::approve;
+use crate::actions::approvals;
 use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -55,7 +55,7 @@ pub(super) async fn pair(
             ..Default::default()
         };
         let calls = vec![(&here, check(&their_identity)), (&there, check(own_identity))];
-        Box::pin(approve::check_all(calls)).await?;
+        Box::pin(approvals::check_all(calls)).await?;
     }
 
     let pinned_here = pin(&here, &their_identity, pinned_only).await?;

@@ -6,17 +6,17 @@ pub(in crate::commands) mod rules;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use kms_proto::admin::v1::{RegionStatusResponse, TestSealRequest};
 use serde_json::json;
-use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
-use super::status::query_node;
-use crate::commands::status::in_parallel;
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::node_status::is_sealed;
 use crate::session::{Session, TIMEOUT};
+use crate::sites::nodes::query_node;
 use crate::{output, parse};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -91,7 +91,7 @@ impl CheckRestart {
         };
 
         // A sealed node has no root key to lose, and does not vote.
-        if needs_restart && !rules::is_sealed(&node) {
+        if needs_restart && !is_sealed(&node) {
             rules::check_files(&node)?;
             rules::check_quorum(&node, &others, self.allow_outage)?;
             self.check_seals(&node, &connection).await?;
@@ -99,7 +99,7 @@ impl CheckRestart {
 
         let verdict = if needs_restart {
             "can be restarted"
-        } else if rules::is_sealed(&node) {
+        } else if is_sealed(&node) {
             "is sealed, and reports changed settings only once it is unsealed"
         } else {
             "needs no restart"
@@ -164,7 +164,7 @@ async fn query(session: &Session, id: u64) -> Result<Responses, Failure> {
         let response = query_node(&connection).await;
         (connection, response)
     });
-    let results = LocalSet::new().run_until(in_parallel(queries)).await;
+    let results = join_all(queries).await;
 
     let mut found = None;
     let mut others = Vec::new();

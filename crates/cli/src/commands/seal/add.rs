@@ -8,12 +8,13 @@ use kms_proto::admin::v1::{AddSealRequest, CreateSealRequest, CreateSealResponse
 use kms_seal::{Quorum, SealName, Share, input};
 use zeroize::Zeroizing;
 
-use super::nodes::{Node, Nodes, each, incomplete, report};
-use super::secrets::{deliver_shares, of_passphrase, read_shares, unusable};
+use super::outcomes::report;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::{self, Format};
+use crate::secrets::{deliver_shares, of_passphrase, read_shares, unusable};
 use crate::session::Session;
+use crate::sites::seals::{Node, Nodes, each, incomplete};
 
 /// Arguments of `kmsctl seal add`.
 #[derive(Args, Debug)]

@@ -6,11 +6,12 @@ use clap::Args;
 use kms_proto::admin::v1::RemoveSealRequest;
 use kms_seal::SealName;
 
-use super::nodes::{Node, Nodes, each, incomplete, report};
+use super::outcomes::report;
 use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::output;
 use crate::session::Session;
+use crate::sites::seals::{Node, Nodes, each, incomplete};
 
 /// Arguments of `kmsctl seal remove`.
 #[derive(Args, Debug)]

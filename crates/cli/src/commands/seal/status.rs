@@ -5,11 +5,11 @@ use std::rc::Rc;
 use kms_proto::admin::v1::SealStatus;
 use serde_json::{Value, json};
 
-use super::nodes::{Node, Nodes};
 use crate::failure::Failure;
 use crate::json as message;
 use crate::output::{self, Column};
 use crate::session::Session;
+use crate::sites::seals::{Node, Nodes};
 
 const NODES: &[Column] = &[
     ("NODE", "/NodeId"),

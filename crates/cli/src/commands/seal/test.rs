@@ -7,11 +7,12 @@ use clap::Args;
 use kms_proto::admin::v1::{SealSecret, SealStatus, TestSealRequest};
 use kms_seal::{SealName, input};
 
-use super::nodes::{Node, Nodes, each, report};
-use super::secrets::SecretArgs;
+use super::outcomes::report;
 use crate::failure::Failure;
 use crate::output;
+use crate::secrets::SecretArgs;
 use crate::session::Session;
+use crate::sites::seals::{Node, Nodes, each};
 
 /// Arguments of `kmsctl seal test`.
 #[derive(Args, Debug)]

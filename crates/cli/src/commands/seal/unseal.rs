@@ -1,23 +1,13 @@
 //! `kmsctl seal unseal`.
 
-use std::rc::Rc;
-use std::time::Duration;
-
 use clap::Args;
-use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse, SealSecret, UnsealRequest};
-use kms_seal::input;
-use tokio::time::{Instant, sleep, timeout_at};
 
-use super::nodes::{Node, Nodes, each, incomplete, report};
-use super::secrets::SecretArgs;
-use crate::commands::region::status::query_node;
+use super::outcomes::report;
+use crate::actions::unseal::unseal_all;
 use crate::failure::Failure;
-use crate::output;
+use crate::output::notices;
+use crate::secrets::SecretArgs;
 use crate::session::Session;
-
-/// How long to wait for a node to open its data folder, or to try the seals that it has just received.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Arguments of `kmsctl seal unseal`.
 #[derive(Args, Debug)]
@@ -38,129 +28,8 @@ pub(crate) struct Unseal {
 impl Unseal {
     pub(super) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let read_secret = |provider: &str| self.secret.read(provider);
-        let (outcomes, missing) = unseal_all(session, self.ask_passphrase, read_secret).await?;
+        let (outcomes, missing) =
+            unseal_all(session, self.ask_passphrase, read_secret, &mut notices::printer()).await?;
         report(session, outcomes, &missing)
-    }
-}
-
-/// The outcome on each node.
-type Outcomes = Vec<(u64, Result<String, Failure>)>;
-
-/// Unseals every sealed node. `read_secret` is given a provider, and is called only if a node needs a secret. Also
-/// returns a line for each node that did not respond.
-pub(in crate::commands) async fn unseal_all(
-    session: &Session,
-    prefers_passphrase: bool,
-    read_secret: impl FnOnce(&str) -> Result<SealSecret, Failure>,
-) -> Result<(Outcomes, Vec<String>), Failure> {
-    let mut nodes = Nodes::survey(session).await?;
-    let copied = nodes.copy_seals_to_new_nodes().await?;
-    if !copied.is_empty() {
-        nodes.nodes.retain(|node| copied.contains(&node.id));
-        each(&nodes.nodes, |node| async move {
-            Ok(poll(&node, has_tried_its_seals).await)
-        })
-        .await;
-        nodes = Nodes::survey(session).await?;
-    }
-
-    let (sealed, unsealed): (Vec<_>, Vec<_>) = nodes.nodes.into_iter().partition(|node| node.seals.sealed);
-    let mut outcomes = Vec::new();
-    for node in &unsealed {
-        let text = if copied.contains(&node.id) {
-            "unsealed automatically"
-        } else {
-            "was not sealed"
-        };
-        outcomes.push((node.id, Ok(text.to_owned())));
-    }
-
-    if !sealed.is_empty() {
-        let ids: Vec<String> = sealed.iter().map(|node| node.id.to_string()).collect();
-        let provider = choose_provider(&sealed, prefers_passphrase)?;
-        if input::has_terminal() {
-            output::print_stderr(&format!(
-                "Sealed nodes of {}: {}",
-                sealed[0].status.region,
-                ids.join(", ")
-            ));
-        }
-
-        let secret = read_secret(provider)?;
-        let results = each(&sealed, |node| unseal(node, secret.clone())).await;
-        // If the secret opened nothing, its error is the whole result.
-        if results.iter().all(|(_, result)| result.is_err()) {
-            outcomes.clear();
-        }
-        outcomes.extend(results);
-    }
-    Ok((outcomes, nodes.missing))
-}
-
-fn choose_provider(sealed: &[Rc<Node>], prefers_passphrase: bool) -> Result<&'static str, Failure> {
-    let accepts = |provider| {
-        sealed
-            .iter()
-            .any(|node| node.current_seals().any(|seal| seal.provider == provider))
-    };
-    Ok(match (accepts("shamir"), accepts("passphrase")) {
-        (false, false) => {
-            // A node without any seal advises this command, which has found none to copy.
-            let reason = |node: &Rc<Node>| {
-                let advice = "To copy the seals of another node, run: kmsctl seal unseal";
-                let reason = node.status.not_serving_reason();
-                let reason = reason.replace(advice, "No other node that responded has seals to copy.");
-                format!("node {}: {reason}", node.id)
-            };
-            let reasons: Vec<String> = sealed.iter().map(reason).collect();
-            let heading = "the sealed nodes have no seal that shares or a passphrase could open";
-            return Err(incomplete(heading, &reasons, "See docs/runbooks/sealed-node.md."));
-        }
-        (true, _) if !prefers_passphrase => "shamir",
-        _ => "passphrase",
-    })
-}
-
-/// Submits the secret, and waits until the node has opened its data folder with it.
-async fn unseal(node: Rc<Node>, secret: SealSecret) -> Result<String, Failure> {
-    let request = UnsealRequest { secret: Some(secret) };
-    let Some(name) = node.connection.call(request).await?.name else {
-        return Ok("unsealed meanwhile".to_owned());
-    };
-    match poll(&node, |seals| !seals.sealed).await {
-        Some(status) if status.seals.as_ref().is_some_and(|seals| seals.sealed) => {
-            Err(Failure::PartlyDone(format!(
-                "seal \"{name}\" opened, but the node is still {}",
-                status.not_serving_reason()
-            )))
-        }
-        Some(_) => Ok(format!("unsealed with seal \"{name}\"")),
-        None => Err(Failure::PartlyDone(format!(
-            "seal \"{name}\" opened, but the node has not responded since. It may still be loading its data: \
-             run `kmsctl status`, and read its log"
-        ))),
-    }
-}
-
-fn has_tried_its_seals(node: &NodeSeals) -> bool {
-    let mut automatic = node.seals.iter().filter(|seal| seal.automatic);
-    !node.sealed || automatic.all(|seal| seal.problem.is_some())
-}
-
-/// Queries the node until its seals satisfy `is_done` or `START_TIMEOUT` has passed. Returns the last status,
-/// or `None` if the node has stopped responding.
-async fn poll(node: &Node, is_done: impl Fn(&NodeSeals) -> bool) -> Option<RegionStatusResponse> {
-    let deadline = Instant::now() + START_TIMEOUT;
-    loop {
-        let limit = deadline.max(Instant::now() + crate::session::TIMEOUT);
-        let status = timeout_at(limit, query_node(&node.connection))
-            .await
-            .ok()
-            .and_then(Result::ok);
-        let seals = status.as_ref().and_then(|status| status.seals.as_ref());
-        if seals.is_some_and(&is_done) || Instant::now() >= deadline {
-            return status;
-        }
-        sleep(POLL_INTERVAL).await;
     }
 }

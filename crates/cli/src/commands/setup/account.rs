@@ -4,28 +4,26 @@
 //! from that, the key belongs to a user that only this command uses, and a marker file exists from before the
 //! key is requested until its secret is on disk. A run that finds the marker deletes that user's other keys.
 
-use kms_proto::admin::v1::{
-    Account, CreateAccessKeyRequest, CreateAccountRequest, DeleteAccessKeyRequest,
-    DescribeReplicationRequest, ListAccountsRequest,
-};
 use std::time::Duration;
+
+use kms_proto::admin::v1::{
+    Account, CreateAccessKeyRequest, DeleteAccessKeyRequest, DescribeReplicationRequest,
+};
 use zeroize::Zeroizing;
 
 use super::aws_files::{AwsFiles, Credentials};
-use super::compare::{Call, Difference};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::Region;
-use crate::commands::access::access_keys::list_all;
+use crate::actions::access_keys::list_all;
+use crate::actions::accounts::{create_account, find_account};
+use crate::comparison::{Call, Difference};
 use crate::connection::{Connection, Repeat};
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
 
 /// The user of the first access key. Like every user that an operator creates, it administers its account.
 const USER: &str = "setup-admin";
-
-/// The longest account name that a node accepts.
-const ACCOUNT_NAME_CHARS_MAX: usize = 50;
 
 /// How long to wait for the home region's outbox to empty. In a busy installation it may never be empty.
 const OUTBOX_WAIT: Duration = Duration::from_secs(5);
@@ -296,34 +294,4 @@ async fn wait_for_replication(
 
 fn principal(installation: &Installation) -> String {
     format!("arn:aws:iam::{}:user/{USER}", installation.topology.account)
-}
-
-/// Creates the first account, which is named after its installation.
-pub(in crate::commands) async fn create_account(
-    admin: &Connection,
-    id: &str,
-    cluster: &str,
-) -> Result<Account, Failure> {
-    let request = CreateAccountRequest {
-        account_id: id.to_owned(),
-        name: cluster.chars().take(ACCOUNT_NAME_CHARS_MAX).collect(),
-        unprotected: false,
-    };
-    let response = admin.call(request).await?;
-    response.account.ok_or(Failure::Incomplete("Account"))
-}
-
-pub(in crate::commands) async fn find_account(
-    admin: &Connection,
-    id: &str,
-) -> Result<Option<Account>, Failure> {
-    let mut marker = None;
-    loop {
-        let page = admin.call(ListAccountsRequest { limit: None, marker }).await?;
-        let found = page.accounts.into_iter().find(|account| account.account_id == id);
-        marker = page.next_marker;
-        if found.is_some() || marker.is_none() {
-            return Ok(found);
-        }
-    }
 }

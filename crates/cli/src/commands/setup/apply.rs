@@ -9,15 +9,15 @@ use std::time::Duration;
 use clap::Args;
 use kms_setup::topology::Topology;
 
-use super::compare::{Action, Call, Difference, Manual};
 use super::installation::Installation;
 use super::report::Report;
 use super::retirement::Retirement;
 use super::{
     absolute, account, backups, council, declared_seals, differences, guards, membership, protection,
-    regions, retirement, seals, survey, usage,
+    regions, retirement, seals, survey,
 };
-use crate::failure::Failure;
+use crate::comparison::{Action, Call, Difference, Manual};
+use crate::failure::{Failure, usage};
 use crate::options::Options;
 use crate::parse;
 
@@ -78,14 +78,15 @@ impl Apply {
             );
         }
 
-        let tasks = tokio::task::LocalSet::new();
         let result = if self.dry_run {
-            tasks.block_on(&runtime, Box::pin(dry_run(&installation, &mut report)))
+            runtime.block_on(Box::pin(dry_run(&installation, &mut report)))
         } else {
-            tasks.block_on(
-                &runtime,
-                Box::pin(run_steps(&installation, self.yes, &self.retirement, &mut report)),
-            )
+            runtime.block_on(Box::pin(run_steps(
+                &installation,
+                self.yes,
+                &self.retirement,
+                &mut report,
+            )))
         };
 
         match result {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use kms_proto::admin::v1::{AdoptBackupStoreRequest, RequireBackupRequest};
 
-use super::compare::{Action, Call, Difference, requires_backups};
 use super::differences;
 use super::installation::Installation;
 use super::report::{Report, Step};
 use super::survey::Region;
+use crate::comparison::{Action, Call, Difference, requires_backups};
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::{Connection, Repeat};
 use crate::exit_code::ExitCode;

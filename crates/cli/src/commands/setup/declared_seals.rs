@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use kms_proto::admin::v1::{AddSealRequest, RegionStatusResponse, SealStatus, TestSealRequest};
 use kms_setup::seals::{DEFAULT_SEAL, RegionSeals};
 
-use super::compare::{Action, Manual};
 use super::installation::Installation;
 use super::report::{Report, Step};
-use super::seals::{current_seal, seals_of};
 use super::survey::Region;
 use super::{differences, file_error};
-use crate::commands::seal::nodes::{SEAL_TIMEOUT, incomplete};
+use crate::comparison::{Action, Manual};
 use crate::failure::Failure;
+use crate::node_status::{current_seal, seals_of};
+use crate::sites::seals::{SEAL_TIMEOUT, incomplete};
 
 /// Fails unless every declared automatic seal opens on every node.
 pub(super) async fn converge(

@@ -1,16 +1,14 @@
-//! Supplies the comparison with its inputs, for `kmsctl setup apply` and for `kmsctl status`.
+//! Supplies the comparison with its inputs, for `kmsctl setup apply`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use kms_diagnosis::{ContextObservation, TopologyDifference};
-use kms_setup::expected::{self, Expected};
 use kms_setup::write::{Paths, leftover_certificates};
 
-use super::compare::{Action, Call, Difference, Observed, compare};
 use super::installation::Installation;
 use super::survey::{NodeStatus, Region, query_nodes};
-use super::{account, backups, usage};
-use crate::failure::Failure;
+use super::{account, backups};
+use crate::comparison::{Action, Call, Difference, Observed, compare};
+use crate::failure::{Failure, usage};
 
 /// Compares one region, as it was last queried.
 pub(super) fn of_region(installation: &Installation, region: &Region) -> Vec<Difference> {
@@ -90,54 +88,4 @@ fn in_output_folder(installation: &Installation, nodes: &[NodeStatus]) -> Vec<Di
         differences.extend(leftovers.into_iter().map(Difference::manual));
     }
     differences
-}
-
-/// Compares the responses with the expected state beside the `kmsctl.toml` at `config`, if there is one.
-pub(in crate::commands) fn for_status(
-    config: &Path,
-    contexts: &[ContextObservation],
-) -> Vec<TopologyDifference> {
-    let results = contexts.iter().flat_map(|context| &context.nodes);
-    let mut observed = Observed {
-        nodes: results.filter_map(|node| node.result.as_ref().ok()).collect(),
-        ..Observed::default()
-    };
-
-    let expected = match Expected::read_beside(config) {
-        Ok(Some(expected)) => expected,
-        Ok(None) => return Vec::new(),
-        Err(error) => {
-            let unreadable = observed.nodes.iter().map(|node| TopologyDifference {
-                cluster: node.cluster.clone(),
-                region: node.region.clone(),
-                message: format!(
-                    "{error}. Copy {} from the output of `kmsctl setup` again.",
-                    expected::FILE
-                ),
-                outdated_balancer: None,
-            });
-            return unreadable.collect();
-        }
-    };
-    observed
-        .nodes
-        .retain(|node| node.cluster == expected.cluster && !kms_diagnosis::is_too_old(node));
-
-    // An outdated copy says nothing about the installation.
-    let mut differences = compare(&expected, &observed);
-    if differences.iter().any(Difference::shows_outdated_topology) {
-        differences.retain(Difference::shows_outdated_topology);
-    }
-
-    differences.retain(|difference| !difference.has_own_problem);
-    let reported = differences.into_iter().map(|difference| TopologyDifference {
-        cluster: expected.cluster.clone(),
-        region: difference.region.unwrap_or_default(),
-        message: difference.message,
-        outdated_balancer: match difference.action {
-            Action::ReloadBalancer(region) => Some(region),
-            _ => None,
-        },
-    });
-    reported.collect()
 }

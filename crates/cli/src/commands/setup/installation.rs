@@ -14,8 +14,9 @@ use tonic::metadata::AsciiMetadataValue;
 
 use crate::connection::{Connection, TlsFiles};
 use crate::exit_code::ExitCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::options::Options;
+use crate::output;
 use crate::session::Session;
 
 /// The pause before a step is tried again.
@@ -81,9 +82,9 @@ impl Installation {
             )),
         })?;
 
-        let generated = Generated::read(&out).map_err(super::usage)?;
+        let generated = Generated::read(&out).map_err(usage)?;
         topology.use_defaults_of(&generated);
-        let expected = generated.expected(&topology, &out).map_err(super::usage)?;
+        let expected = generated.expected(&topology, &out).map_err(usage)?;
 
         Ok(Self {
             topology,
@@ -167,7 +168,7 @@ fn credentials(folder: &Path, options: &Options) -> Result<(PathBuf, Certificate
     if shared.key.exists() {
         return Ok((folder.join("kmsctl.toml"), shared));
     }
-    let own = Session::open(options.clone()).and_then(|session| {
+    let own = Session::open(options.clone(), output::print_stderr).and_then(|session| {
         let (name, context) = session.context()?;
         let (certificate, key) = context
             .admin_certificate

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use kms_setup::topology::Topology;
 
-use super::{shell_word, usage};
-use crate::failure::Failure;
+use super::shell_word;
+use crate::failure::{Failure, usage};
 
 /// Checks that `--kubernetes` is given if and only if the topology has a region for it.
 pub(super) fn check_option(topology: &Topology, is_given: bool) -> Result<(), Failure> {

@@ -8,15 +8,17 @@ use std::time::Duration;
 use kms_proto::admin::v1::{AddNodeRequest, Member, RemoveNodeRequest, SetNodeAddressRequest};
 use kms_setup::topology::{Listener, Node};
 
-use super::compare::{Call, Change};
 use super::differences;
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{LiveRegion, NodeStatus, Region, query_nodes};
-use crate::commands::audit::{self, copying::TrailCopy};
+use crate::actions::audit::copying::TrailCopy;
+use crate::comparison::{Call, Change};
 use crate::confirm::{confirm, is_interactive};
 use crate::connection::Repeat;
 use crate::failure::Failure;
+use crate::output::{self, notices};
+use crate::sites::peers::CALL_TIMEOUT;
 
 /// The time limit of a membership change. A node gives up after 50 s without progress.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -71,7 +73,11 @@ pub(super) async fn reconcile(
                 let id = node.node_id;
                 let admin = installation.connect(&name, &admins, CHANGE_TIMEOUT)?;
                 let request = AddNodeRequest { node: Some(node) };
-                let attempt = async || admin.call_with_progress(request.clone()).await;
+                let attempt = async || {
+                    admin
+                        .call_with_progress(request.clone(), output::print_stderr)
+                        .await
+                };
                 installation
                     .retry(&format!("node {id} to join {name}"), attempt)
                     .await?;
@@ -89,11 +95,15 @@ pub(super) async fn reconcile(
                 message
             }
             Change::Remove(node_id) => {
-                let copy =
-                    TrailCopy::start(installation.connect(&name, &admins, audit::TIMEOUT)?, node_id).await?;
+                let copy = TrailCopy::start(
+                    installation.connect(&name, &admins, CALL_TIMEOUT)?,
+                    node_id,
+                    &mut notices::printer(),
+                )
+                .await?;
                 remove(installation, &name, &admins, &listed, node_id).await?;
                 match copy {
-                    Some(copy) => copy.finish().await,
+                    Some(copy) => copy.finish(&mut notices::printer()).await,
                     None => report.warn(format!(
                         "the audit trail of node {node_id} in {name} was not copied. If it is lost, run: kmsctl \
                          --context {name} audit acknowledge-loss {node_id} --reason TEXT"

@@ -3,22 +3,13 @@
 use kms_proto::EVERY_ACCOUNT;
 use kms_proto::admin::v1::{CheckApprovalRequest, ProtectAccountRequest};
 
-use super::compare::Call;
 use super::differences;
 use super::installation::Installation;
 use super::report::{Report, Step};
 use super::survey::Region;
-use crate::commands::approve;
+use crate::actions::approvals;
+use crate::comparison::{Call, describe_account};
 use crate::failure::Failure;
-
-/// Names an entry of `protected_accounts` in a sentence.
-pub(super) fn describe(account: &str) -> String {
-    if account == EVERY_ACCOUNT {
-        "every account".to_owned()
-    } else {
-        format!("account {account}")
-    }
-}
 
 pub(super) async fn protect(
     installation: &Installation,
@@ -36,7 +27,7 @@ pub(super) async fn protect(
         let calls = differences::calls(installation, region, &region.nodes);
         for account in listed {
             if !calls.contains(&Call::Protect(account.clone())) {
-                let message = format!("{} is already protected in {name}", describe(account));
+                let message = format!("{} is already protected in {name}", describe_account(account));
                 report.skipped(Step::Protection, &message)?;
             }
         }
@@ -60,14 +51,14 @@ pub(super) async fn protect(
             },
         )
     });
-    approve::check_all(checks.collect()).await?;
+    approvals::check_all(checks.collect()).await?;
 
     // Setup creates only the first account, so its protection must not depend on the others.
     let first = [EVERY_ACCOUNT, &installation.topology.account];
     due.sort_by_key(|(.., request)| !first.contains(&request.account_id.as_str()));
     for (name, admin, request) in due {
         let attempt = async || admin.call(request.clone()).await;
-        let account = describe(&request.account_id);
+        let account = describe_account(&request.account_id);
         installation
             .retry(&format!("{account} to be protected in {name}"), attempt)
             .await?;

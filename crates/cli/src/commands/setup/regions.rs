@@ -9,7 +9,7 @@ use kms_setup::topology::{Listener, Node};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{CALL_TIMEOUT, LiveRegion, NodeStatus, Region, query_nodes};
-use crate::commands::approve;
+use crate::actions::approvals;
 use crate::connection::Repeat;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
@@ -206,7 +206,7 @@ async fn check_approvals(installation: &Installation, regions: &[Region]) -> Res
             }
         }
     }
-    let attempt = async || approve::check_all(calls.clone()).await;
+    let attempt = async || approvals::check_all(calls.clone()).await;
     installation
         .retry("the regions to check for approvals", attempt)
         .await

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::aws_files::AwsFiles;
-use super::compare::{Action, Difference};
 use super::installation::Installation;
 use super::shell_word;
+use crate::comparison::{Action, Difference};
 use crate::failure::Failure;
 use crate::output::{self, Format};
 

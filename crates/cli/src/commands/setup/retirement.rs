@@ -17,12 +17,13 @@ use super::guards::refuse;
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::Region;
-use crate::commands::approve;
-use crate::commands::recovery::failover::{PROMOTION_TIMEOUT, fail_over};
+use crate::actions::approvals;
+use crate::actions::failover::{PROMOTION_TIMEOUT, fail_over};
 use crate::confirm::confirm;
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
 use crate::failure::Failure;
+use crate::output::notices;
 
 /// The reason that is stored in the resolutions.
 const REASON: &str = "kmsctl setup apply --retire";
@@ -99,7 +100,7 @@ impl Retirement {
             ),
             yes || sites.is_empty(),
         )?;
-        let attempt = async || approve::check_all(calls.clone()).await;
+        let attempt = async || approvals::check_all(calls.clone()).await;
         installation
             .retry("the regions to check for approvals", attempt)
             .await?;
@@ -335,7 +336,7 @@ impl<'a> Site<'a> {
             retires: true,
             ..Default::default()
         };
-        fail_over(&self.admin, request).await?;
+        fail_over(&self.admin, request, &mut notices::printer()).await?;
 
         self.losses()
             .into_iter()

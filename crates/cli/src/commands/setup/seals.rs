@@ -6,42 +6,26 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kms_proto::admin::v1::{ExportSealsRequest, InstallSealsRequest, RegionStatusResponse, SealStatus};
+use kms_proto::admin::v1::{ExportSealsRequest, InstallSealsRequest, RegionStatusResponse};
 use kms_seal::{Provider, parse_root_key_file};
 use kms_setup::record::RegionRecord;
 use kms_setup::seals::RegionSeals;
 use kms_setup::topology::{Node, Topology};
 use zeroize::Zeroizing;
 
-use super::compare::{Call, Difference};
 use super::guards::{RESTORE, check_identity, refuse};
 use super::installation::{Installation, ready_if};
 use super::report::{Report, Step};
 use super::survey::{CALL_TIMEOUT, NodeStatus, Region, query_nodes};
-use super::{shell_word, usage, uses_generated_root_key};
-use crate::failure::Failure;
-
-pub(super) fn is_sealed(status: &RegionStatusResponse) -> bool {
-    status.seals.as_ref().is_some_and(|seals| seals.sealed)
-}
-
-pub(super) fn seals_of(status: &RegionStatusResponse) -> impl Iterator<Item = &SealStatus> {
-    status.seals.iter().flat_map(|node| &node.seals)
-}
+use super::{shell_word, uses_generated_root_key};
+use crate::comparison::{Call, Difference};
+use crate::failure::{Failure, usage};
+use crate::node_status::{is_sealed, root_key, seals_of};
 
 /// Returns the root keys of the node's seals that can be copied, which are all but its files.
 fn stored_root_keys(status: &RegionStatusResponse) -> BTreeSet<&str> {
     let stored = seals_of(status).filter(|seal| seal.provider != Provider::File.as_str());
     stored.map(|seal| seal.root_key_id.as_str()).collect()
-}
-
-fn root_key(status: &RegionStatusResponse) -> Option<&str> {
-    status.seals.as_ref()?.root_key_id.as_deref()
-}
-
-/// Returns the node's seal of this name for its current root key.
-pub(super) fn current_seal<'a>(status: &'a RegionStatusResponse, name: &str) -> Option<&'a SealStatus> {
-    seals_of(status).find(|seal| seal.name == name && Some(seal.root_key_id.as_str()) == root_key(status))
 }
 
 /// Lists the copies that [`distribute`] would make. Until then, those nodes are sealed and report nothing.

@@ -5,20 +5,23 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kms_proto::admin::v1::{
-    Council, GetCouncilRequest, GetRegionIdentityRequest, GetRegionIdentityResponse, ListRegionPairsRequest,
-    RegionIdentity, RegionPair, RegionStatusRequest, RegionStatusResponse,
+    Council, GetRegionIdentityRequest, GetRegionIdentityResponse, ListRegionPairsRequest, RegionIdentity,
+    RegionPair, RegionStatusResponse,
 };
 use kms_setup::record::RegionRecord;
 use kms_setup::topology::{Listener, Node};
-use tokio::task::JoinSet;
 
 use super::installation::{Installation, ready_if};
-use super::{file_error, guards, seals, usage};
+use super::{file_error, guards, seals};
+use crate::actions::council::get_council;
 use crate::connection::Connection;
 use crate::exit_code::ExitCode;
-use crate::failure::Failure;
+use crate::failure::{Failure, usage};
 use crate::floor::require_release;
+use crate::node_status::is_leader;
+use crate::sites::nodes::query_node;
 
 /// The time limit of one status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,8 +120,7 @@ impl LiveRegion {
 }
 
 pub(super) async fn read_council(admin: &Connection) -> Result<Council, Failure> {
-    let response = admin.call(GetCouncilRequest {}).await?;
-    Ok(response.council.unwrap_or_default())
+    Ok(get_council(admin).await?.unwrap_or_default())
 }
 
 /// Waits until every node responds, and returns the state of each region in order of name.
@@ -165,8 +167,8 @@ fn is_state_known(nodes: &[NodeStatus]) -> bool {
     let mut statuses = nodes.iter().map(|(_, status)| status);
     statuses.clone().all(|status| status.members.is_empty())
         || statuses.any(|status| {
-            let is_leader = status.leader_id == Some(status.node_id);
-            !status.incarnation.is_empty() || (is_leader && status.applied_index == status.last_log_index)
+            !status.incarnation.is_empty()
+                || (is_leader(status) && status.applied_index == status.last_log_index)
         })
 }
 
@@ -175,17 +177,16 @@ pub(super) async fn query_nodes(
     installation: &Installation,
     nodes: &[Node],
 ) -> Result<Vec<NodeStatus>, Failure> {
-    let mut queries = JoinSet::new();
-    for (index, node) in nodes.iter().enumerate() {
+    let mut queries = Vec::new();
+    for node in nodes {
         let admin = installation.connect(&node.region, [node], STATUS_TIMEOUT)?;
-        queries.spawn_local(async move { (index, admin.call(RegionStatusRequest {}).await) });
+        queries.push(async move { query_node(&admin).await });
     }
-    let mut results = queries.join_all().await;
-    results.sort_by_key(|(index, _)| *index);
+    let results = join_all(queries).await;
 
     let mut statuses = Vec::new();
     let mut unreachable = Vec::new();
-    for (node, (_, result)) in nodes.iter().zip(results) {
+    for (node, result) in nodes.iter().zip(results) {
         match result {
             Ok(status) => {
                 require_release(&status)?;

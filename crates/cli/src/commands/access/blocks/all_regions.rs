@@ -1,25 +1,18 @@
 //! `kmsctl blocks add` and `remove` in every region.
 
-use kms_proto::admin::v1::{PeerHealth, RegionStatusResponse, UnblockIdentityResponse};
+use kms_proto::admin::v1::UnblockIdentityResponse;
 use serde_json::{Value, json};
-use tokio::task::LocalSet;
 
-use crate::commands::region::status::query_node;
-use crate::commands::status::collect::in_parallel;
-use crate::connection::Connection;
+use crate::actions::blocks;
 use crate::failure::Failure;
-use crate::session::{Session, TIMEOUT};
+use crate::session::Session;
+use crate::sites::all_regions::{Outcomes, in_all_regions};
 use crate::{json as message, output};
-
-/// The outcome in each region, by name.
-type Outcomes<T> = Vec<(String, Result<T, Failure>)>;
 
 /// With `is_strict`, a region that will get the change later counts as a failure.
 pub(super) async fn add(session: &Session, who: &str, reason: &str, is_strict: bool) -> Result<(), Failure> {
-    let identity = who.to_owned();
-    let reason = reason.to_owned();
-    let outcomes = in_all_regions(session, async move |region| {
-        super::add(&region, &identity, &reason, true).await
+    let outcomes = in_all_regions(session, async |region| {
+        blocks::add(region, who, reason, true).await
     })
     .await?;
 
@@ -36,9 +29,10 @@ pub(super) async fn add(session: &Session, who: &str, reason: &str, is_strict: b
 }
 
 pub(super) async fn remove(session: &Session, who: &str, is_strict: bool) -> Result<(), Failure> {
-    let identity = who.to_owned();
-    let remove = async move |region| super::remove(&region, &identity, true, true).await;
-    let outcomes = in_all_regions(session, remove).await?;
+    let outcomes = in_all_regions(session, async |region| {
+        blocks::remove(region, who, true, true).await
+    })
+    .await?;
 
     // The identity may be mistyped. A repeated command with `--all-regions` must succeed, though.
     let is_absent = |(_, outcome): &(String, Result<UnblockIdentityResponse, _>)| {
@@ -56,66 +50,6 @@ pub(super) async fn remove(session: &Session, who: &str, is_strict: bool) -> Res
         is_strict,
     };
     change.report(session, outcomes)
-}
-
-/// Makes a call in the selected region and in all its peers at the same time. A witness has no identity to block.
-async fn in_all_regions<T: 'static>(
-    session: &Session,
-    call: impl AsyncFnOnce(Connection) -> Result<T, Failure> + Clone + 'static,
-) -> Result<Outcomes<T>, Failure> {
-    let (connection, known) = first_region(session).await?;
-    let is_site = known.health.as_ref().is_some_and(|health| !health.witness);
-    let own = is_site.then(|| (known.region.clone(), Ok(connection)));
-    let sites = peers_of(&known).filter(|peer| !peer.witness);
-    let peers = sites.map(|peer| (peer.region.clone(), session.admin_of(&peer.region, TIMEOUT)));
-    let regions = own.into_iter().chain(peers);
-
-    let calls = regions.map(|(region, connection)| {
-        let call = call.clone();
-        let cluster = known.cluster.clone();
-        async move {
-            let checked = async {
-                let connection = connection?;
-                let node = query_node(&connection).await?;
-                if node.cluster != cluster || node.region != region {
-                    return Err(Failure::Usage(format!(
-                        "that context belongs to {} of {}",
-                        node.region, node.cluster
-                    )));
-                }
-                call(connection).await
-            };
-            let outcome = Box::pin(checked).await;
-            (region, outcome)
-        }
-    });
-
-    Ok(LocalSet::new().run_until(in_parallel(calls)).await)
-}
-
-/// Queries the selected region or, if that is down, one that is paired with it.
-async fn first_region(session: &Session) -> Result<(Connection, RegionStatusResponse), Failure> {
-    let selected = session.context_name()?;
-    let connection = session.admin(TIMEOUT)?;
-    let failure = match query_node(&connection).await {
-        Ok(node) if node.health.is_some() => return Ok((connection, node)),
-        Ok(_) => Failure::Incomplete("Health"),
-        Err(failure) => failure,
-    };
-    for name in session.config().contexts.keys().filter(|name| *name != selected) {
-        if let Ok(connection) = session.admin_of(name, TIMEOUT)
-            && let Ok(node) = query_node(&connection).await
-            && node.region == *name
-            && peers_of(&node).any(|peer| peer.region == selected)
-        {
-            return Ok((connection, node));
-        }
-    }
-    Err(failure)
-}
-
-fn peers_of(node: &RegionStatusResponse) -> impl Iterator<Item = &PeerHealth> {
-    node.health.iter().flat_map(|health| &health.peers)
 }
 
 /// A change that was sent to every region.

@@ -1,27 +1,20 @@
 //! `kmsctl policy access`: lists who can use a key, or which keys a principal can use, in all sites.
 
-mod merge;
-mod row;
+use std::borrow::Cow;
 
 use clap::Args;
-use kms_proto::admin::v1::ListKeyAccessRequest;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::Map;
 
-use self::merge::Merge;
-use self::row::{EncodedRow, decode};
-use crate::commands::audit::sites::Sites;
+use crate::actions::key_access::row::{AccessRow, EncodedRow, decode};
+use crate::actions::key_access::{Merge, Question};
 use crate::failure::Failure;
-use crate::gap::Gap;
 use crate::output::report::{Report, ReportArgs};
-use crate::output::{Column, Format, print_stderr};
+use crate::output::{Column, Format, Row, on_one_line, print_stderr};
 use crate::session::Session;
+use crate::sites::peers::Sites;
 
 /// The rows that a table prints under one heading.
 const TABLE_ROWS: usize = 1_000;
-
-/// The most rows that the console receives.
-const CONSOLE_ROWS_MAX: usize = 10_000;
 
 const CSV_COLUMNS: &[Column] = &[
     ("KEY", "/KeyArn"),
@@ -44,16 +37,6 @@ Examples:
   kmsctl policy access alias/orders --action Decrypt
   kmsctl policy access --as arn:aws:iam::111122223333:user/app --csv")]
 pub(crate) struct Access {
-    #[command(flatten)]
-    question: Question,
-    #[command(flatten)]
-    report: ReportArgs,
-}
-
-/// The key, the principal or both that a report is about.
-#[derive(Args, Debug, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "PascalCase")]
-pub(crate) struct Question {
     /// Key ID, key ARN, alias or alias ARN [default with --as: every key]
     #[arg(required_unless_present = "principal")]
     key: Option<String>,
@@ -63,13 +46,20 @@ pub(crate) struct Question {
     /// List only this action, such as Decrypt; may be repeated
     #[arg(long = "action", value_name = "ACTION")]
     actions: Vec<String>,
+    #[command(flatten)]
+    report: ReportArgs,
 }
 
 impl Access {
     pub(crate) async fn run(&self, session: &Session) -> Result<(), Failure> {
         let mut report = Report::new(session.format(), self.report, "Access", self.columns().leak())?;
         let sites = Box::pin(Sites::find(session)).await?;
-        let mut merge = Merge::start(session, &sites, self.question.request()).await?;
+        let question = Question {
+            key: self.key.clone(),
+            principal: self.principal.clone(),
+            actions: self.actions.clone(),
+        };
+        let mut merge = Merge::start(session, &sites, question).await?;
 
         // Another thread prints each page while the sites compute the next.
         let mut next = merge.next_rows(TABLE_ROWS).await;
@@ -89,8 +79,8 @@ impl Access {
     /// A table omits the long list of actions, and the requested key. The sites distinguish its copies.
     fn columns(&self) -> Vec<Column> {
         let is_shown = |(heading, _): &&Column| match *heading {
-            "ACTIONS" => self.report.csv || !self.question.actions.is_empty(),
-            "KEY" => self.report.csv || self.question.key.is_none(),
+            "ACTIONS" => self.report.csv || !self.actions.is_empty(),
+            "KEY" => self.report.csv || self.key.is_none(),
             _ => true,
         };
         CSV_COLUMNS.iter().filter(is_shown).copied().collect()
@@ -102,34 +92,44 @@ fn print(report: &mut Report<'_>, rows: &[EncodedRow]) -> Result<(), Failure> {
         .try_for_each(|rows| report.rows(&decode(rows)?))
 }
 
-impl Question {
-    /// Returns the report as the console shows it.
-    pub(crate) async fn answer(&self, session: &Session) -> Result<Value, Failure> {
-        let sites = Box::pin(Sites::find(session)).await?;
-        let mut merge = Merge::start(session, &sites, self.request()).await?;
-        let mut rows = merge.next_rows(CONSOLE_ROWS_MAX + 1).await.unwrap_or_default();
-
-        let mut gaps = merge.gaps().to_vec();
-        if rows.len() > CONSOLE_ROWS_MAX {
-            rows.truncate(CONSOLE_ROWS_MAX);
-            gaps.push(Gap::new(format!(
-                "only the first {CONSOLE_ROWS_MAX} rows are included: `kmsctl policy access` lists all"
-            )));
-        }
-        Ok(json!({ "Access": decode(&rows)?, "Sites": merge.complete_sites(), "Gaps": gaps }))
+impl Row for AccessRow<'_> {
+    fn text(&self, pointer: &str) -> Cow<'_, str> {
+        on_one_line(match pointer {
+            "/KeyArn" => self.key_arn.into(),
+            "/Principal" => self.principal.into(),
+            "/PrincipalType" => self.principal_type.into(),
+            "/Kinds" => self.kinds.join(", ").into(),
+            "/Actions" => self.actions.join(", ").into(),
+            "/AllowedBy" => self.allowed_by.join(", ").into(),
+            "/Conditions" => self.conditions.join(", ").into(),
+            "/Sites" => self.sites.join(", ").into(),
+            _ => "".into(),
+        })
     }
+}
 
-    fn request(&self) -> ListKeyAccessRequest {
-        let with_service = |action: &String| {
-            let service = if action.contains(':') { "" } else { "kms:" };
-            format!("{service}{action}")
+#[cfg(test)]
+mod tests {
+    use super::{AccessRow, CSV_COLUMNS, Row};
+
+    #[test]
+    fn each_column_has_its_json_text() {
+        let list = |name| vec![name, "two\nlines"];
+        let row = AccessRow {
+            key_arn: "key",
+            principal: "principal",
+            principal_type: "user",
+            kinds: list("kind"),
+            actions: list("action"),
+            allowed_by: list("statement"),
+            grant_id: Some("grant"),
+            conditions: list("condition"),
+            sites: list("site"),
         };
-        ListKeyAccessRequest {
-            key: self.key.clone(),
-            principal: self.principal.clone(),
-            actions: self.actions.iter().map(with_service).collect(),
-            region: None,
-            marker: None,
+        let json = serde_json::to_value(&row).unwrap();
+        for (_, pointer) in CSV_COLUMNS {
+            assert!(!row.text(pointer).is_empty(), "{pointer}");
+            assert_eq!(row.text(pointer), json.text(pointer));
         }
     }
 }

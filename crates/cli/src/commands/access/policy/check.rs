@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::commands::access::iam;
-use crate::commands::key_management::keys::read_policy;
+use crate::actions::iam;
 use crate::failure::Failure;
+use crate::input::read_policy;
 use crate::output::{self, Column};
 use crate::pages::rows;
 use crate::session::Session;

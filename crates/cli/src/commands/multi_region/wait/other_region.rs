@@ -5,12 +5,13 @@ use std::time::Duration;
 use kms_proto::admin::v1::{DescribeReplicationRequest, DescribeReplicationResponse, PeerReplication};
 use tokio::time::sleep;
 
-use crate::commands::region::status::connect_to_leader;
+use crate::actions::keys::describe;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::json;
 use crate::output::{self, Format};
 use crate::session::Session;
+use crate::sites::nodes::connect_to_leader;
 
 /// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -66,7 +67,7 @@ impl OtherRegion<'_> {
 
     async fn probe_directly(&self, session: &Session) -> Option<String> {
         let region = session.kms_of(self.name).ok()?;
-        match super::describe(&region, self.key).await {
+        match describe(&region, self.key).await {
             Err(failure @ Failure::Unreachable { .. }) => Some(failure.to_string()),
             _ => None,
         }

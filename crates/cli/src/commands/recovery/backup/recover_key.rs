@@ -8,11 +8,10 @@ use kms_text::count;
 use serde_json::Value;
 
 use super::STORE_TIMEOUT;
-use crate::commands::seal::rotate::read_key_file;
-use crate::commands::seal::secrets::read_given;
 use crate::connection::Repeat;
 use crate::failure::Failure;
 use crate::output::Column;
+use crate::secrets::{read_given, read_key_file};
 use crate::session::Session;
 use crate::{json as message, output, pages};
 

@@ -29,8 +29,8 @@ pub(super) fn check(id: u64, nodes: &[&RegionStatusResponse]) -> Result<(), Fail
     }
 }
 
-/// Returns the highest known level of each peer, which is `None` until the peer has responded. It omits lost peers,
-/// which may never return to be upgraded.
+/// Returns the highest known level of each peer, which is `None` until the peer has responded. It omits lost
+/// peers, which may never return to be upgraded.
 fn peer_levels(nodes: &[&RegionStatusResponse]) -> BTreeMap<String, Option<u32>> {
     let views = nodes
         .iter()

@@ -2,11 +2,12 @@
 //! [`Failure::NodeNotReady`] if waiting may help, and otherwise with [`Failure::RestartRefused`].
 
 use kms_diagnosis::is_too_old;
-use kms_proto::admin::v1::{NodeConfiguration, NodeHealth, RegionStatusResponse, SealStatus};
+use kms_proto::admin::v1::{NodeConfiguration, RegionStatusResponse, SealStatus};
 use kms_text::stamp::awaiting_restart;
 
 use crate::failure::Failure;
 use crate::floor::require_release;
+use crate::node_status::{is_sealed, obstacle};
 
 /// Parses the output of `kmsd --version`, and returns it without the program's name.
 pub(super) fn parse_build(text: &str) -> Result<String, String> {
@@ -14,10 +15,6 @@ pub(super) fn parse_build(text: &str) -> Result<String, String> {
         Some(build) if build.contains(" (commit ") => Ok(build.to_owned()),
         _ => Err("expected the output of `kmsd --version`, as in \"kmsd VERSION (commit ID)\"".to_owned()),
     }
-}
-
-pub(super) fn is_sealed(node: &RegionStatusResponse) -> bool {
-    node.seals.as_ref().is_some_and(|seals| seals.sealed)
 }
 
 pub(super) fn is_member(node: &RegionStatusResponse) -> bool {
@@ -66,44 +63,6 @@ pub(super) fn check_files(node: &RegionStatusResponse) -> Result<(), Failure> {
         ))),
         None => Ok(()),
     }
-}
-
-/// Says what to do instead, if merely restarting a node of `region` would do harm.
-pub(in crate::commands) fn obstacle(region: &str, health: &NodeHealth) -> Option<String> {
-    let unreported = NodeConfiguration::default();
-    let files = health.configuration.as_ref().unwrap_or(&unreported);
-    let changes =
-        |section: &str| !files.on_disk.is_empty() && files.loaded.get(section) != files.on_disk.get(section);
-
-    // Any data in the new folder was copied while the node ran, so it lacks the node's latest writes.
-    if changes("data_dir") {
-        return Some("Stop it, move its data folder to the new data_dir, and start it.".to_owned());
-    }
-
-    let damage = health
-        .restart_problems
-        .first()
-        .or(health.snapshot_damage.as_ref());
-    if let Some(problem) = files.problem.as_ref().or(damage) {
-        return Some(format!("Do not restart it before you have fixed this: {problem}"));
-    }
-    if changes("mode") {
-        return Some(
-            "Restart it by hand, and only if `kmsd check-config --files` accepts the new mode.".to_owned(),
-        );
-    }
-
-    let requires_backups = health
-        .continuous_backup
-        .as_ref()
-        .is_some_and(|backup| backup.required);
-    if requires_backups && changes("backup") && !files.on_disk.contains_key("backup") {
-        return Some(format!(
-            "New keys would wait forever without a backup store. Before you restart it, run: kmsctl --context \
-             {region} backup require off"
-        ));
-    }
-    None
 }
 
 /// Returns why a node's region cannot rely on it. A node that has confirmed a read has also caught up.
@@ -216,7 +175,7 @@ pub(super) fn check_manual_seals(
 
 #[cfg(test)]
 mod tests {
-    use kms_proto::admin::v1::{Member, NodeSeals};
+    use kms_proto::admin::v1::{Member, NodeHealth, NodeSeals};
 
     use super::*;
     use crate::exit_code::ExitCode;
