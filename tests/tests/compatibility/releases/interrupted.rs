@@ -222,26 +222,26 @@ impl Disaster {
     /// Makes the operator's decisions, and waits until everything is at home. Only imported material needs a command.
     async fn fail_back(&self, has_imported_material: bool) -> anyhow::Result<()> {
         let cluster = &self.cluster;
-        for site in [WEST, EAST] {
-            disaster(cluster, site, &["adopt", "--all-disputes"])?;
-        }
+
+        // Each site adopts the disputes of what it manages, and fails while the other has any left.
+        until("the disputes to be adopted", SETTLED, || async {
+            let [west, east] = [WEST, EAST].map(|site| disaster(cluster, site, &["adopt", "--all-disputes"]));
+            west.and(east)
+        })
+        .await?;
+
         if has_imported_material {
             cluster.kmsctl(&["recover", "--yes", "--move-imported-material"])?;
         }
 
+        // The plan cannot show the end: one multi-Region key stays in it, because its copy in us-east-1 is disabled.
         until("the failback", FAILED_BACK, || async {
-            let plan = cluster.kmsctl(&["recover", "--dry-run"])?;
-            ensure!(!plan.contains("Move back") && !plan.contains("Wait"), "{plan}");
+            let status = cluster.kmsctl(&["status"])?;
+            ensure!(!status.contains("failover_paused"), "{status}");
             Ok(())
         })
         .await?;
-
-        disaster(cluster, EAST, &["discard", "--all"])?;
-        until("the status to pass", SETTLED, || async {
-            cluster.kmsctl(&["status"])
-        })
-        .await
-        .map(drop)
+        disaster(cluster, EAST, &["discard", "--all", "--yes"]).map(drop)
     }
 
     /// Checks the rehearsals, and the record of the node that the release had rebuilt.
@@ -276,7 +276,6 @@ impl Disaster {
     async fn check_each_site_alone(&self) -> anyhow::Result<()> {
         let cluster = &self.cluster;
         let outcomes = ["adopted", "returned"];
-        self.check_owner().await?;
         disaster(cluster, EAST, &["suspend", "--for", "1h"])?;
 
         for (site, other) in [(EAST, WEST), (WEST, EAST)] {
@@ -284,6 +283,9 @@ impl Disaster {
             cluster.stop(&other)?;
             self.check_calls(site, &outcomes, site == WEST).await?;
             self.check_plain_keys(site).await?;
+            if site == EAST {
+                self.check_owner().await?;
+            }
 
             cluster.start(&other)?;
             cluster.region_ready(&other.region).await?;
@@ -291,14 +293,17 @@ impl Disaster {
         Ok(())
     }
 
-    /// Checks that us-east-1 can change a key, and that no deletion has become due earlier.
+    /// Checks that us-east-1 can change its keys, and that no deletion has become due earlier.
     async fn check_owner(&self) -> anyhow::Result<()> {
-        let key = object(&self.expected["plain"])?.keys().next_back();
-        let request = json!({ "KeyId": key, "Description": "at home" });
-        let response = self
-            .call([EAST, EAST], "administrator", "UpdateKeyDescription", request)
-            .await?;
-        same("the change", &json!({}), &response)?;
+        // Keys move in the order of their ids.
+        let keys = Vec::from_iter(object(&self.expected["plain"])?.keys());
+        for key in [keys.first(), keys.last()] {
+            let request = json!({ "KeyId": key, "Description": "at home" });
+            let response = self
+                .call([EAST, EAST], "administrator", "UpdateKeyDescription", request)
+                .await?;
+            same("the change", &json!({}), &response)?;
+        }
 
         for call in array(&self.expected["calls"])? {
             let Some(due) = call["due"].as_f64() else {
