@@ -36,6 +36,8 @@ pub(crate) struct Region<'a> {
     pub(crate) unchecked_nodes: Vec<&'a RegionStatusResponse>,
     /// The upgrade that the region's own nodes show it to need.
     upgrade: Option<RequiredUpgrade>,
+    /// The highest feature level that the region has reported to a peer.
+    reported_level: Option<u32>,
     /// The endpoints that did not respond, each with the reason.
     pub(crate) failures: Vec<(&'a str, String)>,
     /// The report of the best-informed node, for the fields that describe the region as a whole.
@@ -121,6 +123,7 @@ impl<'a> Topology<'a> {
             self.regions.push(Region {
                 cluster: cluster.map(str::to_owned),
                 name: name.to_owned(),
+                reported_level: reported_level(self.observations, cluster, name),
                 ..Region::default()
             });
             self.regions.len() - 1
@@ -265,6 +268,19 @@ impl<'a> Topology<'a> {
     }
 }
 
+/// The highest feature level that a region has reported to any node of its peers.
+fn reported_level(observations: &Observations, cluster: Option<&str>, name: &str) -> Option<u32> {
+    let nodes = observations.contexts.iter().flat_map(|context| &context.nodes);
+    nodes
+        .flat_map(|node| &node.result)
+        .filter(|status| Some(status.cluster.as_str()) == cluster)
+        .flat_map(|status| &status.health)
+        .flat_map(|health| &health.peers)
+        .filter(|peer| peer.region == name)
+        .filter_map(|peer| peer.feature_level)
+        .max()
+}
+
 impl<'a> Region<'a> {
     /// Rebuilds what is known about the region's nodes from `contexts`.
     fn merge_contexts(&mut self) {
@@ -292,7 +308,7 @@ impl<'a> Region<'a> {
         failures.sort();
         failures.dedup_by_key(|(endpoint, _)| *endpoint);
 
-        self.upgrade = RequiredUpgrade::of_region(&nodes);
+        self.upgrade = RequiredUpgrade::of_reported_region(&nodes, self.reported_level);
         let is_region_below_floor = self
             .upgrade
             .as_ref()

@@ -21,6 +21,14 @@ pub struct RequiredUpgrade {
 impl RequiredUpgrade {
     /// Returns the upgrade that one region needs, given the responses of any of its nodes.
     pub fn of_region(responses: &[&RegionStatusResponse]) -> Option<Self> {
+        Self::of_reported_region(responses, None)
+    }
+
+    /// Like [`Self::of_region`], given the highest level that the region has reported to a peer.
+    pub(crate) fn of_reported_region(
+        responses: &[&RegionStatusResponse],
+        reported: Option<u32>,
+    ) -> Option<Self> {
         let name = &responses.first()?.region;
         let (old, supported): (Vec<_>, Vec<_>) = responses.iter().copied().partition(|node| is_too_old(node));
 
@@ -39,6 +47,12 @@ impl RequiredUpgrade {
                 is_region_below_floor: true,
             });
         }
+
+        // A node that was left behind keeps running, and must not hide that the region's other nodes are down or sealed.
+        let old_nodes_serve = old
+            .iter()
+            .any(|node| node.health.as_ref().is_some_and(|health| health.has_quorum));
+        let level = level.or(reported.filter(|_| !old_nodes_serve));
 
         let is_region_below_floor = level.is_none_or(is_below_floor);
         let waiting = ids_where(&supported, enforces_floor);

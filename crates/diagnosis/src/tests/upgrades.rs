@@ -189,6 +189,33 @@ fn old_node_in_an_upgraded_region_is_not_called_down() {
 }
 
 #[test]
+fn node_that_was_left_behind_does_not_hide_an_outage() {
+    let mut world = World::healthy();
+    let old = world.nodes(US).last().unwrap();
+    (old.feature_level, old.newest_feature_level) = (OLD_LEVEL, OLD_LEVEL);
+    old.health.as_mut().unwrap().has_quorum = false;
+
+    for node in &mut world.context(US).nodes[..2] {
+        node.result = Err(NodeError::Unreachable("connection refused".to_owned()));
+    }
+    for peer in [EU, AP] {
+        world.silence(peer, US, 250_000);
+        world.view(peer, US, |view| view.feature_level = Some(OLDEST_SERVED_LEVEL));
+    }
+
+    let report = diagnose(&world.0);
+    assert!(
+        matches!(report.plan[0].action, crate::Action::FailOver { .. }),
+        "{report:#?}"
+    );
+    let problems = Vec::from_iter(report.problems.iter().map(|problem| problem.code));
+    assert!(
+        problems.contains(&Kind::UpgradeRequired) && problems.contains(&Kind::RegionUnreachable),
+        "{problems:?}"
+    );
+}
+
+#[test]
 fn old_peer_is_named_although_it_cannot_be_queried() {
     let mut world = World::healthy();
     world.lower(US, OLD_LEVEL);

@@ -339,6 +339,8 @@ async fn poll_endpoint(
 
         let response = match reply {
             Ok(response) => response.into_inner(),
+            // A program that reports no level runs, and is too old like those below.
+            Err(status) if status.code() == Code::Unimplemented => return Some(Answer::Incomplete),
             // Transport errors have a source. Without one, the node is up but busy or electing a leader.
             Err(status)
                 if status.source().is_none()

@@ -365,8 +365,9 @@ impl HeartbeatTask {
 
         match response {
             Ok(response) => self.record_response(own, peer, &response, now).await,
-            // A program that reports no level runs, and is otherwise like any other that is too old.
-            Err(ReplicationError::TooOld { level, .. }) => {
+            // A program that reports no level runs, and is like any other that is too old. A region's level never falls,
+            // so after a served level, such a node was only left behind, and says nothing about its region.
+            Err(ReplicationError::TooOld { level, .. }) if !self.shared.levels.is_served(peer) => {
                 self.known.problem = None;
                 self.record_contact(peer, Some(level), now);
             }

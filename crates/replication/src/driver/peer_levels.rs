@@ -137,7 +137,7 @@ impl Handle {
     /// Asks a calling region for its level, if that is unknown. Requests do not state it.
     ///
     /// The level stays unknown if the link works in only one direction. The caller is then served, because its
-    /// shipments may be revocations. Those of a region below the floor lack the signature that this release requires.
+    /// shipments may be revocations. The state machine accepts the records of every level.
     pub(crate) async fn learn_level_of_caller(&self, peer: &Arc<PeerRegion>) {
         let levels = &self.shared.levels;
         if levels.of(peer).is_some() {

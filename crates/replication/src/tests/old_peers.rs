@@ -192,6 +192,15 @@ async fn node_without_heartbeats_is_old_but_does_not_hide_an_upgrade() {
     pair.dial.set(SECOND_NODE, pair.server.address);
     wait_for_heartbeat(&handle, peer, |last| last.problem.is_none()).await;
     assert_eq!(handle.feature_level(name), Some(OLDEST_SERVED_LEVEL));
+
+    // From then on, the leftover does not hide the loss of the region's other nodes either.
+    peer.run_on((State::default(), 0));
+    eventually("the leftover is reached, and the peer does not run", || {
+        let last = handle.heartbeat(name);
+        last.is_some_and(|last| has_problem(&last, &upgrade_step("eu-west-1")) && !last.is_running())
+    })
+    .await;
+    assert_eq!(handle.feature_level(name), Some(OLDEST_SERVED_LEVEL));
     handle.shutdown().await;
 }
 
