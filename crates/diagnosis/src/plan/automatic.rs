@@ -222,8 +222,6 @@ fn check_members(topology: &Topology<'_>, members: &[&Region<'_>]) -> Result<(),
             "could not be asked, or needs an upgrade"
         } else if member.is_fenced() {
             "is fenced"
-        } else if settings_of(member).is_none() {
-            "needs an upgrade"
         } else {
             continue;
         };

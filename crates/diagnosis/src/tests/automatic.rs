@@ -101,8 +101,12 @@ fn each_condition_blocks_a_failover() {
         (|world| world.kill(AP), "ap-southeast-1 is unreachable"),
         (|world| world.disconnect(AP), "ap-southeast-1 could not be asked"),
         (
-            |world| world.health(AP, |health| health.automatic_failover = None),
-            "ap-southeast-1 needs an upgrade",
+            |world| {
+                world
+                    .nodes(AP)
+                    .for_each(|node| node.newest_feature_level = kms_proto::floor::OLDEST_SERVED_LEVEL - 1)
+            },
+            "ap-southeast-1 could not be asked, or needs an upgrade",
         ),
         (
             |world| world.restore(AP, "CATCHING_UP"),
