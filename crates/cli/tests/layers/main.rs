@@ -65,10 +65,11 @@ fn is_within(path: &str, module: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-/// Whether an import could reach `commands` under another name, as after `use crate::*` or `use crate as
-/// root`.
-fn is_whole_crate(path: &str) -> bool {
-    ["", "*"].contains(&path)
+/// Whether an import could reach `commands` under another name: the whole crate, as after `use crate::*`, or an item of
+/// `main.rs`, which is private and yet visible to every module.
+fn is_of_crate_root(sources: &[Source], path: &str) -> bool {
+    let is_module = sources.iter().any(|source| source.file == top_module(path));
+    !is_module && !["commands", "arguments"].contains(&top_module(path))
 }
 
 /// Lists what the folders of `commands` use of `commands` outside themselves.
@@ -80,7 +81,10 @@ fn imports_between_commands(sources: &[Source]) -> Vec<String> {
         };
         let own = format!("commands::{folder}");
         for path in &source.own_paths {
-            if (is_within(path, "commands") && !is_within(path, &own)) || is_whole_crate(path) {
+            let is_sibling = is_within(path, "commands") && !is_within(path, &own);
+            // The arguments contain those of every command. Completions and manual pages are generated from them.
+            let reaches_all = is_within(path, "arguments") && folder != "local";
+            if is_sibling || reaches_all || is_of_crate_root(sources, path) {
                 found.push(format!("{} uses crate::{path}", source.file));
             }
         }
@@ -94,7 +98,7 @@ fn imports_from_below(sources: &[Source]) -> Vec<String> {
     let mut found = Vec::new();
     for source in sources.iter().filter(|source| !is_above(&source.file)) {
         for path in &source.own_paths {
-            if is_above(path) || is_whole_crate(path) {
+            if is_above(path) || is_of_crate_root(sources, path) {
                 found.push(format!("{} uses crate::{path}", source.file));
             }
         }
@@ -181,6 +185,8 @@ fn import_of_another_command_is_found_in_every_spelling() {
         ("commands/a/x", "use crate::commands;"),
         ("commands/a/x", "use crate::commands::{self as all};"),
         ("commands/a/x", "use crate::*;"),
+        ("commands/a/x", "fn f() { crate::run(); }"),
+        ("commands/a/x", "use crate::arguments::Command;"),
         ("commands/a/x", "use crate as root;"),
         ("commands/a/x", "fn f() { crate :: commands\n::b::f::<u8>(); }"),
         ("commands/a/x", "struct S { field: super::super::b::T }"),
@@ -197,7 +203,7 @@ fn import_of_another_command_is_found_in_every_spelling() {
         ),
         ("commands/a", "const R: &str = r#\"\"\\\"#; use super::b;"),
     ] {
-        let found = imports_between_commands(&[Source::parse(file, text)]);
+        let found = imports_between_commands(&[Source::parse(file, text), Source::parse("output", "")]);
         assert_eq!(found.len(), 1, "{file}: {text}: {found:?}");
     }
 }
@@ -216,7 +222,8 @@ fn own_folder_lower_layers_and_prose_are_allowed() {
             "// super::b\n/* /* */ super::b */ const T: &str = \"\\\" super::b\";",
         ),
     ] {
-        assert_none(&imports_between_commands(&[Source::parse(file, text)]), text);
+        let sources = [Source::parse(file, text), Source::parse("actions", "")];
+        assert_none(&imports_between_commands(&sources), text);
     }
 }
 
@@ -228,11 +235,14 @@ fn import_of_a_command_from_below_is_found() {
         ("output/x", "fn f() { super::super::commands::run(); }", 1),
         ("sites", "use crate::{arguments::Command, session};", 1),
         ("sites", "use super::*;", 1),
+        ("sites", "fn f() { crate::report(); }", 1),
         ("sites/x", "use super::commands;", 0),
         ("arguments/groups", "use crate::commands::a;", 0),
         ("main", "use crate::commands::a;", 0),
     ] {
-        let found = imports_from_below(&[Source::parse(file, text)]);
+        let modules = ["session", "sites"].map(|module| Source::parse(module, ""));
+        let sources = Vec::from_iter(modules.into_iter().chain([Source::parse(file, text)]));
+        let found = imports_from_below(&sources);
         assert_eq!(found.len(), expected, "{file}: {text}: {found:?}");
     }
 }
