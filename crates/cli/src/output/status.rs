@@ -33,9 +33,13 @@ pub(crate) fn report(report: &Report) -> String {
     blocks.retain(|lines| !lines.is_empty());
     let summary = blocks.join(&String::new()).join("\n");
 
+    // No leader takes a step such as a restore, even if it fails over meanwhile.
+    let is_failover = |step: &Step| matches!(step.action, Action::FailOver { .. } | Action::ByHand);
+    let is_automatic = report.regions.iter().any(|region| region.is_failover_scheduled)
+        && report.plan.iter().all(is_failover);
     let plan = match report.plan.as_slice() {
         [] => String::new(),
-        steps if report.regions.iter().any(|region| region.is_failover_scheduled) => format!(
+        steps if is_automatic => format!(
             "The failover is automatic, and needs no command. The plan only starts it sooner.\n{}\n\n",
             plan(steps)
         ),
@@ -361,6 +365,26 @@ restart:             unknown (the nodes report no seals)
 
 OK: no problems found.";
         assert_eq!(report(&diagnose_node(None)), expected);
+    }
+
+    #[test]
+    fn plan_needs_no_command_only_if_it_is_the_scheduled_failover() {
+        let failover = Action::FailOver {
+            lost: vec!["ap-southeast-1".to_owned()],
+            to: "eu-west-1".to_owned(),
+        };
+        for (action, is_automatic) in [(failover, true), (Action::Restore { node_id: 1 }, false)] {
+            let mut diagnosed = diagnose_node(None);
+            diagnosed.regions[0].is_failover_scheduled = true;
+            diagnosed.plan.push(Step {
+                cluster: None,
+                region: "ap-southeast-1".to_owned(),
+                action,
+                decision: None,
+                description: "Do it.".to_owned(),
+            });
+            assert_eq!(report(&diagnosed).contains("needs no command"), is_automatic);
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use kms_text::plural;
 use super::availability::outage_effect;
 use crate::text::{list, nodes};
 use crate::topology::{Region, Topology};
-use crate::{Problem, ProblemKind};
+use crate::{Problem, ProblemKind, has_no_data};
 
 type Rule = fn(&Topology<'_>, &Region<'_>) -> Option<Problem>;
 
@@ -75,6 +75,9 @@ fn node_sealed(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> 
     .failing_if(!is_serving)
     .effect(if is_serving {
         "A sealed node serves no requests and does not vote. Do not restart the other nodes.".to_owned()
+    } else if region.nodes.iter().any(|node| has_no_data(node)) {
+        // An empty node is sealed too, and the plan may then have to restore the region.
+        outage_effect(topology, region)
     } else {
         format!(
             "{} A sealed node loses no data: do not bootstrap or restore the region.",
