@@ -4,6 +4,7 @@ mod inventory;
 mod key_access;
 mod no_council;
 mod scene;
+mod shares;
 mod who_did;
 
 use anyhow::{Context, ensure};

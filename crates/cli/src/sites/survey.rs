@@ -72,21 +72,19 @@ impl Survey {
         found.ok_or_else(|| Failure::Usage(format!("kmsctl.toml has no operator's context for {name}")))
     }
 
-    /// Returns the only region whose nodes the plan may have to open, or else the one that `--context` names.
+    /// Returns the region that `--context` names, or else the only one whose nodes the plan may have to open.
     pub(crate) fn secret_owner(&self, session: &Session) -> Option<String> {
-        let steps = self.plan.iter().filter(|step| step.action.concerns_nodes());
-        let mut regions: BTreeSet<&String> = steps.map(|step| &step.region).collect();
-        if regions.len() == 1 {
-            return regions.pop_first().cloned();
+        // The name comes first: when a command is repeated, only another region may still need a secret.
+        if session.selects_context_or_node() {
+            let selected = session.context_name().ok()?;
+            let mut sites = self.sites.iter();
+            let site = sites.find(|site| site.session.context_name().is_ok_and(|name| name == selected))?;
+            return Some(site.name.clone());
         }
 
-        let selected = session
-            .context_name()
-            .ok()
-            .filter(|_| session.selects_context_or_node())?;
-        let mut sites = self.sites.iter();
-        let site = sites.find(|site| site.session.context_name().is_ok_and(|name| name == selected))?;
-        Some(site.name.clone())
+        let steps = self.plan.iter().filter(|step| step.action.concerns_nodes());
+        let mut regions: BTreeSet<&String> = steps.map(|step| &step.region).collect();
+        regions.pop_first().filter(|_| regions.is_empty()).cloned()
     }
 
     pub(crate) fn cluster_of(&self, step: &Step) -> impl Iterator<Item = &Site> + use<'_> {
