@@ -60,3 +60,27 @@ pub(crate) fn obstacle(region: &str, health: &NodeHealth) -> Option<String> {
     }
     None
 }
+
+/// Builds statuses for the tests of the tables that show them.
+#[cfg(test)]
+pub(crate) mod examples {
+    use kms_proto::admin::v1::{Member, RegionStatusResponse};
+
+    pub(crate) fn node(node_id: u64, store_id: &str, leader_id: Option<u64>) -> RegionStatusResponse {
+        RegionStatusResponse {
+            node_id,
+            store_id: store_id.to_owned(),
+            leader_id,
+            ..Default::default()
+        }
+    }
+
+    pub(crate) fn member(node_id: u64, store_id: &str, voter: bool) -> Member {
+        Member {
+            node_id,
+            store_id: store_id.to_owned(),
+            voter,
+            ..Default::default()
+        }
+    }
+}

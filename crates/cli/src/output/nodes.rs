@@ -60,27 +60,10 @@ fn role(node: &RegionStatusResponse, members: &[Member]) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use kms_proto::admin::v1::{Member, NodeSeals, RegionStatusResponse};
+    use kms_proto::admin::v1::{NodeSeals, RegionStatusResponse};
 
     use super::role;
-
-    fn node(node_id: u64, store_id: &str, leader_id: Option<u64>) -> RegionStatusResponse {
-        RegionStatusResponse {
-            node_id,
-            store_id: store_id.to_owned(),
-            leader_id,
-            ..Default::default()
-        }
-    }
-
-    fn member(node_id: u64, store_id: &str, voter: bool) -> Member {
-        Member {
-            node_id,
-            store_id: store_id.to_owned(),
-            voter,
-            ..Default::default()
-        }
-    }
+    use crate::node_status::examples::{member, node};
 
     #[test]
     fn role_follows_the_membership_of_the_best_node() {

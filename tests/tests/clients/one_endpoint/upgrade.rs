@@ -98,16 +98,18 @@ async fn recover_before_the_upgrade(packed: &Path) -> anyhow::Result<()> {
 
     let mut caller = Caller::start(&site)?;
     let key = site.create_key("").await?;
-    let change = |text| json!([ADMIN, "kms.update_key_description", {"KeyId": key, "Description": text}]);
 
-    // Only the key's primary can change it, so each change shows that the role has moved.
     Fault::KilledRegion.inject(&site).await?;
     site.retry("kmsctl recover --dry-run | grep 'Fail over from us-east-1'")
         .await?;
     // The command exits with 10, because the site is still down.
     site.run("kmsctl recover --yes > recovered || true; grep 'done  *Fail over from us-east-1' recovered")
         .await?;
-    caller.succeeds(&change("at the successor")).await?;
+
+    // Only the key's primary can change it, so this shows that the role has moved.
+    let change =
+        json!([ADMIN, "kms.update_key_description", {"KeyId": key, "Description": "at the successor"}]);
+    caller.succeeds(&change).await?;
 
     site.heal().await?;
     site.retry("kmsctl recover --dry-run | grep 'Move back the keys and accounts'")

@@ -171,24 +171,7 @@ mod tests {
 
     use super::{tables, unreachable_row};
     use crate::failure::Failure;
-
-    fn node(node_id: u64, store_id: &str, leader_id: Option<u64>) -> RegionStatusResponse {
-        RegionStatusResponse {
-            node_id,
-            store_id: store_id.to_owned(),
-            leader_id,
-            ..Default::default()
-        }
-    }
-
-    fn member(node_id: u64, store_id: &str, voter: bool) -> Member {
-        Member {
-            node_id,
-            store_id: store_id.to_owned(),
-            voter,
-            ..Default::default()
-        }
-    }
+    use crate::node_status::examples::{member, node};
 
     fn failure(cause: &str) -> Failure {
         Failure::Usage(format!("no node could be reached\n  {cause}"))
