@@ -1,4 +1,4 @@
-//! A minimal KMS and STS client that signs requests at the time of a released store instead of the real time.
+//! A minimal KMS, IAM and STS client that signs requests at the time of a released store instead of the real time.
 
 use crate::aws_profiles::AwsCredentials;
 use crate::cluster::{Cluster, Endpoint};
@@ -192,8 +192,37 @@ impl AwsClient {
         action: &str,
         parameters: &[(&str, &str)],
     ) -> anyhow::Result<Credentials> {
+        let xml = self
+            .query(caller, ("sts", "2011-06-15"), action, parameters)
+            .await?;
+        let element = |name| xml_element(&xml, name).with_context(|| action.to_owned());
+        let (id, secret) = (element("AccessKeyId")?, element("SecretAccessKey")?);
+        Ok(Credentials::from_keys(id, secret, Some(element("SessionToken")?)))
+    }
+
+    /// Calls an IAM action, and returns the XML of its response. Fails if that is an error.
+    pub async fn iam(
+        &self,
+        caller: &Credentials,
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> anyhow::Result<String> {
+        let xml = self
+            .query(Some(caller), ("iam", "2010-05-08"), action, parameters)
+            .await?;
+        ensure!(xml.contains(&format!("<{action}Response")), "{action}: {xml}");
+        Ok(xml)
+    }
+
+    async fn query(
+        &self,
+        caller: Option<&Credentials>,
+        (service, version): (&str, &str),
+        action: &str,
+        parameters: &[(&str, &str)],
+    ) -> anyhow::Result<String> {
         let form = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs([("Action", action), ("Version", "2011-06-15")])
+            .extend_pairs([("Action", action), ("Version", version)])
             .extend_pairs(parameters)
             .finish();
         let request = self
@@ -201,16 +230,9 @@ impl AwsClient {
             .header("content-type", "application/x-www-form-urlencoded");
         let mut request = request.body(form)?;
         if let Some(caller) = caller {
-            self.sign(&mut request, caller, "sts")?;
+            self.sign(&mut request, caller, service)?;
         }
-        let xml = self.send(request).await?;
-        let element = |name: &str| {
-            let rest = xml.split_once(&format!("<{name}>")).map(|(_, rest)| rest);
-            let text = rest.and_then(|rest| rest.split('<').next()).map(str::to_owned);
-            text.with_context(|| format!("{action} returned no {name}: {xml}"))
-        };
-        let (id, secret) = (element("AccessKeyId")?, element("SecretAccessKey")?);
-        Ok(Credentials::from_keys(id, secret, Some(element("SessionToken")?)))
+        self.send(request).await
     }
 
     /// The head of a request to an object store, in the form that ActForCaller accepts. It is not sent.
@@ -262,6 +284,13 @@ impl AwsClient {
             None => exchange(socket, request).await,
         }
     }
+}
+
+/// Returns the text of the first element with this name.
+pub fn xml_element(xml: &str, name: &str) -> anyhow::Result<String> {
+    let rest = xml.split_once(&format!("<{name}>")).map(|(_, rest)| rest);
+    let text = rest.and_then(|rest| rest.split('<').next()).map(str::to_owned);
+    text.with_context(|| format!("the response has no {name}: {xml}"))
 }
 
 fn parse_response(body: &str) -> anyhow::Result<Value> {

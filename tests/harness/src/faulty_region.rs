@@ -120,7 +120,7 @@ impl FaultyRegion {
     ///
     /// # Errors
     /// Fails if the region was started without disks, or if they cannot be frozen.
-    pub fn stall(&self, disks: &[Disk], stall: Stall) -> anyhow::Result<Vec<Stalled<'_>>> {
+    pub fn stall(&self, disks: &[Disk], stall: Stall) -> anyhow::Result<Vec<Stalled>> {
         let device = |disk: Disk| {
             self.disks
                 .get(disk as usize)

@@ -91,7 +91,11 @@ pub async fn isolated(body: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow:
     Ok(())
 }
 
-fn own_command() -> anyhow::Result<Command> {
+/// Returns the command that runs this program in new namespaces, which end when its standard input is closed.
+///
+/// # Errors
+/// Fails if the programs under test cannot be built.
+pub fn own_command() -> anyhow::Result<Command> {
     let mut command = Command::new("unshare");
     command.args(UNSHARE_OPTIONS);
     command.args(["sh", "-c", SUPERVISOR, "supervisor"]);

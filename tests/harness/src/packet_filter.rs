@@ -9,6 +9,7 @@ use crate::cluster::{Cluster, Endpoint};
 use crate::names::NodeName;
 use crate::namespace;
 use crate::pattern::Pattern;
+use crate::process::NodeFiles;
 use anyhow::Context;
 use std::ffi::OsStr;
 use std::fs::{self, OpenOptions};
@@ -64,18 +65,56 @@ pub fn start_all_nodes(cluster: &Cluster) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the process cannot be started.
 pub fn start_node_with(cluster: &Cluster, node: &NodeName, kmsd: &Path) -> anyhow::Result<()> {
-    let files = cluster.node(node);
-    if files.running().is_none() {
-        let log = OpenOptions::new().create(true).append(true).open(files.log())?;
-        let mut command = Command::new(kmsd);
-        command.envs(cluster.environment(node).iter().cloned());
-        command.stdout(log.try_clone()?).stderr(log);
-        if namespace::is_inside() {
-            command.gid(u32::try_from(GROUP_BASE + node.id)?);
-        }
-        files.start_by(command).with_context(|| format!("node {node}"))?;
-    }
+    start_marked(&cluster.node(node), node.id, kmsd, cluster.environment(node))
+        .with_context(|| format!("node {node}"))?;
     cluster.write_endpoints()
+}
+
+/// Starts a node that belongs to no [`Cluster`], unless it runs. Its connections get the mark `id`.
+///
+/// # Errors
+/// Fails if the process cannot be started.
+pub fn start_marked(
+    files: &NodeFiles,
+    id: u64,
+    kmsd: &Path,
+    environment: &[(String, String)],
+) -> anyhow::Result<()> {
+    if files.running().is_some() {
+        return Ok(());
+    }
+
+    let log = OpenOptions::new().create(true).append(true).open(files.log())?;
+    let mut command = Command::new(kmsd);
+    command.envs(environment.iter().cloned());
+    command.stdout(log.try_clone()?).stderr(log);
+    if namespace::is_inside() {
+        command.gid(u32::try_from(GROUP_BASE + id)?);
+    }
+    files.start_by(command).map(drop)
+}
+
+/// The connections to a port.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    /// The id of the node that opens them. `None` stands for any program.
+    pub from_node: Option<u64>,
+    pub port: u16,
+}
+
+/// Drops all packets of these connections, and of no others.
+///
+/// # Errors
+/// Fails outside a namespace, or if `nft` fails.
+pub fn drop_routes(routes: &[Route]) -> anyhow::Result<()> {
+    let mut rules = FLUSH.to_owned();
+    for Route { from_node, port } in routes {
+        let from = from_node.map(|id| format!("ct mark {id}")).unwrap_or_default();
+        for field in ["dport", "sport"] {
+            rules += &format!("add rule inet faults drops {from} tcp {field} {port} drop;");
+        }
+    }
+    run_inside("nft", &[&rules])
 }
 
 /// Atomically replaces the current pattern, also for existing connections. `nodes` are in the pattern's
@@ -89,14 +128,11 @@ pub fn apply(cluster: &Cluster, nodes: &[NodeName], pattern: &Pattern) -> anyhow
         "{pattern} is not a pattern of {nodes:?}"
     );
     nodes.iter().try_for_each(|node| ensure_marked(cluster, node))?;
-    let mut rules = FLUSH.to_owned();
-    for (from, to) in pattern.blocked() {
-        let (mark, port) = (nodes[from].id, cluster.port(&nodes[to], Endpoint::Raft));
-        for field in ["dport", "sport"] {
-            rules += &format!("add rule inet faults drops ct mark {mark} tcp {field} {port} drop;");
-        }
-    }
-    run_inside("nft", &[&rules])
+    let routes = pattern.blocked().into_iter().map(|(from, to)| Route {
+        from_node: Some(nodes[from].id),
+        port: cluster.port(&nodes[to], Endpoint::Raft),
+    });
+    drop_routes(&Vec::from_iter(routes))
 }
 
 /// Drops the packets above `bytes` on all Raft connections of `node`, as a link with a wrong MTU does.

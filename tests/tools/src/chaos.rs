@@ -9,7 +9,7 @@
 //! - `settle` restarts everything, waits for convergence and reads the end state.
 //! - `validate` (the oracle) checks the history against the end state, without access to the cluster.
 //! - `report` prints the verdict.
-//! - `production` adds an operator to the faults, on an installation from `kmsctl setup`.
+//! - `production` adds an operator to the faults, on an installation from `kmsctl setup`. It includes the failure test.
 //!
 //! A request without a definite response has an *unknown* outcome. It may or may not have taken effect, and
 //! may still do so within [`history::LATE_EFFECT_MAX`]. It counts neither as a violation nor as an

@@ -7,7 +7,7 @@ use nix::sys::stat::{major, minor};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// Freezes the file system of its working folder, and thaws it for a moment every `$1` seconds. It thaws it
@@ -38,8 +38,8 @@ pub enum Stall {
 /// A stalled file system, which is thawed on drop. A process that writes to it cannot exit until then.
 #[derive(Debug)]
 #[must_use]
-pub struct Stalled<'a> {
-    device: &'a BlockDevice,
+pub struct Stalled {
+    folder: PathBuf,
     freezer: Child,
 }
 
@@ -48,7 +48,7 @@ impl BlockDevice {
     ///
     /// # Errors
     /// Fails if the folder is not on this device, or if `fsfreeze` fails.
-    pub fn stall(&self, stall: Stall) -> anyhow::Result<Stalled<'_>> {
+    pub fn stall(&self, stall: Stall) -> anyhow::Result<Stalled> {
         ensure_backed_by(&self.folder, &self.image)?;
         let period_s = match stall {
             Stall::Frozen => "86400",
@@ -71,7 +71,7 @@ impl BlockDevice {
             .spawn()
             .context("cannot run flock")?;
         let mut stalled = Stalled {
-            device: self,
+            folder: self.folder.clone(),
             freezer,
         };
         let output = stalled.freezer.stdout.as_mut().context("no standard output")?;
@@ -82,11 +82,11 @@ impl BlockDevice {
     }
 }
 
-impl Drop for Stalled<'_> {
+impl Drop for Stalled {
     fn drop(&mut self) {
         // Waiting closes the freezer's standard input.
         if !self.freezer.wait().is_ok_and(|status| status.success()) {
-            tracing::error!("cannot freeze or thaw {}", self.device.folder.display());
+            tracing::error!("cannot freeze or thaw {}", self.folder.display());
         }
     }
 }

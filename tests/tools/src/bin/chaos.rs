@@ -2,7 +2,7 @@
 //! guarantees.
 
 use anyhow::Context;
-use clap::Parser;
+use clap::{ArgGroup, Parser};
 use kms_harness::continuous_backup::use_region_store;
 use kms_harness::health::enable_probes;
 use kms_harness::process::wait_for_stop_signal;
@@ -11,6 +11,8 @@ use kms_harness::test_cluster::{THREE_REGIONS, TestCluster};
 use kms_harness::{block_device, namespace, packet_filter};
 use kms_test_tools::chaos::plan::{FaultKind, PARTS, Plan};
 use kms_test_tools::chaos::production;
+use kms_test_tools::chaos::production::failures::episode::{Episode, Selection};
+use kms_test_tools::chaos::production::failures::{self, campaign};
 use kms_test_tools::chaos::report::Verdict;
 use kms_test_tools::chaos::run::run;
 use std::io::Write;
@@ -28,6 +30,7 @@ const SNAPSHOT_EVERY_ENTRIES: u64 = 1_000;
 /// completed for a conclusive result.
 #[derive(Parser)]
 #[command(name = "chaos", version)]
+#[command(group = ArgGroup::new("failure_test").conflicts_with_all(["long", "only", "other_program", "production"]))]
 struct Arguments {
     /// Inject about 500 faults, which takes more than an hour instead of several minutes.
     #[arg(long)]
@@ -67,6 +70,15 @@ struct Arguments {
     /// How long a site stops and starts in the task `flap` [default: 2]
     #[arg(long, requires = "production", value_parser = clap::value_parser!(u64).range(1..=60))]
     flap_minutes: Option<u64>,
+    /// Run these episodes of the failure test, on two sites and a witness. Needs root and HAProxy.
+    #[arg(long, group = "failure_test")]
+    failures: Option<Selection>,
+    /// Run these episodes, each as a run prints it: `PHASE[/MEMBER=CONDITION]...[/no-store][/approvals][/early]`.
+    #[arg(long, group = "failure_test", value_delimiter = ',')]
+    episodes: Vec<Episode>,
+    /// How many episodes run at once.
+    #[arg(long, requires = "failure_test", default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..))]
+    jobs: u32,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -95,6 +107,9 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let seed = arguments.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     if arguments.production {
         return Box::pin(run_production(arguments, seed)).await;
+    }
+    if arguments.failures.is_some() || !arguments.episodes.is_empty() {
+        return Box::pin(run_failure_test(arguments, seed)).await;
     }
     let mut cluster = TestCluster::make("chaos", &THREE_REGIONS, 3, |plan| {
         plan.snapshot_every_entries = Some(SNAPSHOT_EVERY_ENTRIES);
@@ -166,6 +181,18 @@ async fn chaos(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     } else {
         writeln!(out, "logs: {}/<region>/node-<id>/kmsd.log", folder.display())?;
     }
+    Ok(ExitCode::from(verdict.exit_code()))
+}
+
+async fn run_failure_test(arguments: &Arguments, seed: u64) -> anyhow::Result<ExitCode> {
+    let (mut out, began) = (std::io::stdout(), Instant::now());
+    let selected = arguments.failures.map(|selection| selection.episodes(seed));
+
+    let verdict = match selected.as_ref().unwrap_or(&arguments.episodes).as_slice() {
+        [episode] => Box::pin(failures::run(episode.clone(), arguments.keep)).await?,
+        episodes => campaign::run(episodes, arguments.jobs, &mut out).await?,
+    };
+    write!(out, "{}", verdict.line(seed, began.elapsed()))?;
     Ok(ExitCode::from(verdict.exit_code()))
 }
 

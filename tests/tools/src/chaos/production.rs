@@ -6,11 +6,13 @@
 mod application;
 mod claims;
 mod credentials;
+pub mod failures;
 mod flapping;
 mod installation;
 mod journal;
 mod operator;
 pub mod plan;
+mod printed_status;
 mod safe;
 mod status;
 mod store_copy;

@@ -90,6 +90,18 @@ impl Caller {
         }
     }
 
+    /// Calls an IAM action once, and returns its XML.
+    pub(super) async fn iam(&self, action: &str, parameters: &[(&str, &str)]) -> anyhow::Result<String> {
+        self.client.iam(&self.credentials, action, parameters).await
+    }
+
+    pub(super) async fn assume_role(&self, role: &str, session: &str) -> anyhow::Result<Credentials> {
+        let parameters = [("RoleArn", role), ("RoleSessionName", session)];
+        self.client
+            .sts(Some(&self.credentials), "AssumeRole", &parameters)
+            .await
+    }
+
     /// Encrypts a new plaintext.
     pub(super) async fn encrypt(&self, key: &str) -> anyhow::Result<Message> {
         let plaintext = STANDARD.encode(uuid::Uuid::new_v4());

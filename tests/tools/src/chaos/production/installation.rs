@@ -91,6 +91,24 @@ pub(super) fn link_credentials(cluster: &Cluster, prod: &Path) -> anyhow::Result
     Ok(())
 }
 
+/// Starts or reloads HAProxy with the files that `kmsctl setup` has written to `prod` in `folder`.
+pub(super) fn start_balancer(haproxy: &mut Haproxy, folder: &Path) -> anyhow::Result<()> {
+    let mut arguments = Vec::new();
+    for site in SITES {
+        let generated = fs::read_to_string(folder.join("prod").join(site).join("haproxy.cfg"))?;
+        let lines = generated.split_inclusive('\n');
+        let kept = lines.filter(|line| !PACKAGE_SETTINGS.iter().any(|name| line.trim().starts_with(name)));
+        let file = folder.join(format!("haproxy-{site}.cfg"));
+        fs::write(&file, String::from_iter(kept))?;
+        arguments.extend(["-f".into(), file]);
+    }
+
+    let log = folder.join("haproxy.log");
+    let log = File::options().create(true).append(true).open(log)?;
+    let errors = log.try_clone()?;
+    haproxy.start(|command| command.args(arguments).stdout(log).stderr(errors))
+}
+
 /// Dropping this kills its processes. Its folder is kept unless [`Installation::passed`] was called.
 pub(super) struct Installation {
     pub(super) binaries: Binaries,
@@ -258,21 +276,7 @@ impl Installation {
     /// Gives the current list of nodes to the KMIP clients and to HAProxy.
     pub(super) fn update_clients(&mut self) -> anyhow::Result<()> {
         self.publisher.publish(&self.sites().0)?;
-        let mut arguments = Vec::new();
-        for site in SITES {
-            let generated = fs::read_to_string(self.prod(site).join("haproxy.cfg"))?;
-            let lines = generated.split_inclusive('\n');
-            let kept =
-                lines.filter(|line| !PACKAGE_SETTINGS.iter().any(|name| line.trim().starts_with(name)));
-            let file = self.folder().join(format!("haproxy-{site}.cfg"));
-            fs::write(&file, String::from_iter(kept))?;
-            arguments.extend(["-f".into(), file]);
-        }
-        let log = self.folder().join("haproxy.log");
-        let log = File::options().create(true).append(true).open(log)?;
-        let errors = log.try_clone()?;
-        self.haproxy
-            .start(|command| command.args(arguments).stdout(log).stderr(errors))
+        start_balancer(&mut self.haproxy, self.scratch.path())
     }
 }
 

@@ -3,9 +3,9 @@
 use super::installation::{APPLY, RECOVER};
 use super::operator::{Operator, SHARES};
 use super::plan::Delay;
-use anyhow::{Context, bail, ensure};
+use super::printed_status::{PlannedStep, Problem, Region, Report, query};
+use anyhow::{bail, ensure};
 use kms_harness::packet_filter::start_all_nodes;
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -24,50 +24,6 @@ const PLAN: &str = "plan";
 
 /// Status offers these commands as a last resort, and says what they give up.
 const LAST_RESORTS: [&str; 3] = ["backup require off", "backup adopt", "--break-glass"];
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Report {
-    regions: Vec<Region>,
-    problems: Vec<Problem>,
-    plan: Vec<PlannedStep>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct PlannedStep {
-    pub(super) action: String,
-    region: String,
-    description: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Region {
-    region: String,
-    restore_proof_age_s: Option<u64>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Problem {
-    code: String,
-    severity: String,
-    region: String,
-    summary: String,
-    commands: Vec<String>,
-}
-
-impl Problem {
-    /// Whether this is a warning that needs only time, which can be minutes. The claims are tested in spite of it.
-    fn ends_by_itself(&self) -> bool {
-        match self.code.as_str() {
-            "standing_in" | "log_stalled" => self.severity == "warning",
-            "restore_unproved" => self.summary.contains("rehearsed one yet"),
-            _ => false,
-        }
-    }
-}
 
 /// How much the callers had stored when status began to report no problem. The claims cover that much.
 #[derive(Clone, Copy)]
@@ -168,14 +124,7 @@ pub(super) async fn await_ok(operator: &mut Operator, delay: Delay) -> anyhow::R
 }
 
 async fn report(operator: &Operator) -> anyhow::Result<Report> {
-    let output = operator
-        .terminal
-        .output("alice", "kmsctl status --output json")
-        .await?;
-    let report = serde_json::from_slice(&output.stdout);
-    let mut report: Report =
-        report.with_context(|| format!("status failed: {}", String::from_utf8_lossy(&output.stderr)))?;
-    report.problems.retain(|problem| !problem.ends_by_itself());
+    let mut report = query(&operator.terminal).await?;
 
     // Nodes that are down are started first, so that no site is failed over needlessly.
     let needs_nodes = report.plan.iter().any(|step| step.action == "by_hand");

@@ -158,18 +158,20 @@ impl Terminal {
                     .note(&format!("{shown}: {}\n{errors}", output.status));
                 bail!("`{line}` failed: {errors}");
             } else {
-                options += &self.approve(&codes).await?;
+                options += &self.approve("bob", &codes).await?;
                 approvals += codes.len();
             }
         }
         bail!("`{line}` keeps asking for approvals")
     }
 
-    /// Returns the options that pass Bob's approvals.
-    async fn approve(&self, codes: &[String]) -> anyhow::Result<String> {
+    /// Returns the options that pass a person's approvals.
+    pub(super) async fn approve(&self, person: &str, codes: &[String]) -> anyhow::Result<String> {
         let line = format!("kmsctl approve --yes --output json {}", codes.join(" "));
-        let response: Value = serde_json::from_str(&self.run_as("bob", &line).await?)?;
-        let approvals = response["Approvals"].as_array().context("Bob got no approvals")?;
+        let response: Value = serde_json::from_str(&self.run_as(person, &line).await?)?;
+        let approvals = response["Approvals"]
+            .as_array()
+            .context("no approvals were printed")?;
         let tokens = approvals.iter().filter_map(|one| one["ApprovalToken"].as_str());
         Ok(tokens.map(|token| format!(" --approval {token}")).collect())
     }
@@ -205,7 +207,7 @@ impl Terminal {
 }
 
 /// Returns the codes that a command's error asks to have approved, in text or in JSON.
-fn request_codes(errors: &str) -> Vec<String> {
+pub(super) fn request_codes(errors: &str) -> Vec<String> {
     let printed = errors
         .lines()
         .filter_map(|line| line.trim().strip_prefix("kmsctl approve "))
