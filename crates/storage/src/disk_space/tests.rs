@@ -20,6 +20,8 @@ struct SmallDisk {
     /// The allocated blocks, as (inode, block number).
     used: Mutex<BTreeSet<(u64, u64)>>,
     bytes_max: AtomicU64,
+    /// Imitates a thin volume with a full pool, which accepts a write and then fails the sync.
+    fails_syncs: AtomicBool,
 }
 
 impl SmallDisk {
@@ -28,6 +30,7 @@ impl SmallDisk {
             folder: folder.to_owned(),
             used: Mutex::default(),
             bytes_max: AtomicU64::new(1 << 30),
+            fails_syncs: AtomicBool::new(false),
         })
     }
 
@@ -81,6 +84,13 @@ impl DiskCalls for SmallDisk {
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.take(file, offset, bytes.len() as u64)?;
         file.write_all_at(bytes, offset)
+    }
+
+    fn sync(&self, file: &File) -> io::Result<()> {
+        if self.fails_syncs.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        file.sync_data()
     }
 }
 
@@ -194,4 +204,15 @@ async fn writable_level_drops_in_steps_as_the_reserve_shrinks() {
             .unwrap();
     }
     assert!(folder.space().kept_aside_bytes > 0);
+}
+
+#[tokio::test]
+async fn sync_that_finds_no_space_says_why_the_reserve_is_unused() {
+    let path = TempDir::new().unwrap();
+    let disk = SmallDisk::new(path.path());
+    let folder = open_on(&disk);
+    disk.fails_syncs.store(true, Ordering::Relaxed);
+    let error = folder.log().save_vote(Bytes::new()).await.unwrap_err();
+    assert!(error.to_string().contains("a sync failed"), "{error}");
+    assert_eq!(folder.space().kept_aside_bytes, RESERVE_BYTES);
 }

@@ -97,7 +97,14 @@ impl StorageBackend for LogFile {
 
     /// Never retries, even on a full disk, because the file's contents are unknown after a failed sync.
     fn sync_data(&self) -> Result<(), BackendError> {
-        Ok(self.reserve.calls().sync(&self.file)?)
+        match self.reserve.calls().sync(&self.file) {
+            // The system's message is the same as for a write, and would suggest that the reserve has failed.
+            Err(error) if is_full(&error) => {
+                let message = format!("a sync failed, which reserved space cannot prevent: {error}");
+                Err(io::Error::new(error.kind(), message).into())
+            }
+            synced => Ok(synced?),
+        }
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {

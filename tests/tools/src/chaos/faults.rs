@@ -155,7 +155,7 @@ impl<'a> FaultInjector<'a> {
             FaultKind::BreakLinks => self.break_links(step).await?,
             FaultKind::FreezeNode => self.freeze(step, std::slice::from_ref(any)).await?,
             FaultKind::FreezeRegion => self.freeze(step, &nodes).await?,
-            FaultKind::FillDisk => self.fill_disk(step, any).await?,
+            FaultKind::FillDisk => return self.fill_disk(step, any).await,
             FaultKind::FailSync => self.fail_sync(any).await?,
             FaultKind::FlipBit => self.flip_bit(any).await?,
             FaultKind::JumpClock => self.jump_clock(step, any).await?,

@@ -1,6 +1,6 @@
 //! Faults of a node's machine: pauses, clock jumps, a full or lost disk, failed syncs and flipped bits.
 
-use super::{FaultInjector, STOP_WITHIN, WORKING_WITHIN};
+use super::{FaultInjector, FaultResult, STOP_WITHIN, WORKING_WITHIN, done};
 use crate::bench::scale::folder_bytes;
 use crate::chaos::plan::{Step, one_of};
 use anyhow::Context;
@@ -108,8 +108,8 @@ impl FaultInjector<'_> {
         Ok(format!("{victim} exited"))
     }
 
-    /// Fills a node's disk for a while.
-    pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<String> {
+    /// Fills a node's disk for a while. The node must keep running.
+    pub(super) async fn fill_disk(&self, step: &Step, victim: &NodeName) -> anyhow::Result<FaultResult> {
         let files = self.cluster.node(victim);
         let data = files.data();
         let fill = async |_: &BlockDevice| {
@@ -125,18 +125,18 @@ impl FaultInjector<'_> {
             .await?;
             tokio::time::sleep(step.held + STALL_MIN).await;
             drop(filler);
-            // A node that cannot write its Raft log must exit instead of continuing without it.
-            if self
-                .log_since(victim, before)?
-                .contains("the log cannot be written")
-            {
-                block_in_place(|| files.wait_gone(STOP_WITHIN))?;
-                return Ok(format!("{victim} exited and logged the reason"));
+            let mut problems = self.ready(std::slice::from_ref(&victim.region)).await;
+            // The readiness check skips a node that has exited. Quote only this fault's part of the log,
+            // because the failed syncs of other steps also report a lack of space.
+            if files.running().is_none() {
+                let log = self.log_since(victim, before)?;
+                problems.push(format!("{victim} exited on a full disk:\n{log}"));
             }
-            self.cluster.region_ready(&victim.region).await?;
-            Ok(format!("{victim} kept running"))
+            Ok(problems)
         };
-        Box::pin(self.on_own_disk(victim, fill)).await
+        let mut problems = Box::pin(self.on_own_disk(victim, fill)).await?;
+        problems.extend(self.ready(std::slice::from_ref(&victim.region)).await);
+        Ok(done(step, victim.to_string(), None, &problems))
     }
 
     /// Moves a node to a file system of its own, runs `fault`, and moves the node back.
