@@ -198,12 +198,29 @@ impl Session {
         self.kms_at(name, context, None)
     }
 
-    /// Like [`Self::admin_here`], but a change to an identity is sent to its home region.
+    /// Like [`Self::admin_here`], but a change to an identity is sent to its home region. Unless the options select
+    /// the context, a partner answers the reads of shared state while its region is down.
     pub(crate) fn admin(&self, timeout: Duration) -> Result<Connection, Failure> {
         let session = self.clone();
         let connect = Box::new(move |region: &str| session.admin_in(region, timeout));
         let regions = self.config.contexts.keys().cloned();
-        Ok(self.admin_here(timeout)?.following_homes(regions, connect))
+
+        let session = self.clone();
+        let partners = Box::new(move || session.admin_partners(timeout));
+        Ok(self
+            .admin_here(timeout)?
+            .following_homes(regions, connect, partners))
+    }
+
+    fn admin_partners(&self, timeout: Duration) -> Vec<Connection> {
+        let Some((name, context)) = self.context().ok().filter(|_| !self.selects_context_or_node()) else {
+            return Vec::new();
+        };
+        let connect = |partner: &String| {
+            let note = format!("note: {name} is unavailable, so this is what {partner} knows");
+            Some(self.noted(self.admin_beside(partner, timeout)?, note))
+        };
+        context.stand_ins.iter().filter_map(connect).collect()
     }
 
     /// Returns a connection to the admin listeners of the selected context. `--timeout` overrides `timeout`.

@@ -143,6 +143,36 @@ async fn recovery_that_waits_for_another_site_keeps_its_last_step() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partner_answers_the_shared_reads_while_the_default_site_is_down() -> anyhow::Result<()> {
+    let Some(scene) = Scene::two_sites(1).await? else {
+        return Ok(());
+    };
+    scene
+        .run("kmsctl blocks add $(cat revoked-1.id) --reason leaked")
+        .await?;
+    scene.kill(US, &[1])?;
+
+    let reads = [
+        ("accounts list", "111122223333"),
+        ("access-keys list", "holder-1"),
+        ("blocks list", "leaked"),
+        ("council status", AP),
+        ("disaster status", ""),
+    ];
+    for (command, words) in reads {
+        let printed = scene.expect(&format!("--timeout 2s {command}"), 0, words).await?;
+        ensure!(printed.contains("this is what eu-west-1 knows"), "{printed}");
+    }
+
+    // A script that names the site must not get another's view.
+    scene
+        .expect("--timeout 1s -c us-east-1 blocks list", 6, "")
+        .await?;
+    scene.passed();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long tier"]
 async fn site_fails_over_and_back_and_a_witness_is_created_again() -> anyhow::Result<()> {
     let Some(mut scene) = Scene::two_sites(1).await? else {
