@@ -31,7 +31,7 @@ pub(crate) struct Rule<Q> {
     pub(crate) name: &'static str,
     role: Role,
     subject: Option<fn(&Q, &State) -> Subject>,
-    /// The regions whose approved recovery covers a request.
+    /// The subjects of the recoveries whose approval covers a request.
     recoveries: fn(&Q, &State) -> Vec<String>,
 }
 
@@ -122,8 +122,8 @@ fn find_approver(
     headers: &HeaderMap,
     now: Timestamp,
 ) -> Result<String, Box<Refusal>> {
-    for region in recoveries {
-        let tokens = signer.tokens(recovery::subject(&region))?;
+    for recovery in recoveries {
+        let tokens = signer.tokens(recovery)?;
         if let Ok(approver) = tokens.find_approver(&caller.name, headers, now) {
             return Ok(approver);
         }

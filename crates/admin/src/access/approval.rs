@@ -118,8 +118,11 @@ impl Tokens<'_> {
         };
 
         // A recovery continues in the incarnation that its restore creates.
-        let is_recovery = subject.starts_with(recovery::PREFIX);
-        let incarnation = if is_recovery { "" } else { &signer.incarnation };
+        let incarnation = if recovery::is_recovery(subject) {
+            ""
+        } else {
+            &signer.incarnation
+        };
         format!(
             "{label}{revocations}\n{}\n{incarnation}\n{subject}",
             signer.region

@@ -154,7 +154,7 @@ rules! {
         "Take over the backup store, and give up its other histories.".to_owned(),
     );
     BeginRootKeyRotation: Operator, subjects::begin_root_key_rotation;
-    CheckApproval: Operator, subjects::check_approval;
+    CheckApproval: Operator, subjects::check_approval, recovery::of_check;
     CreateAccessKey: Operator, subjects::create_access_key;
     CreateSeal: Operator, subjects::create_seal;
     DeleteAccount: Operator, subjects::delete_account;

@@ -281,6 +281,10 @@ pub(super) fn protect_account(request: &v1::ProtectAccountRequest, _: &State) ->
 /// The signing key stands for the HPKE key too, which must carry its signature.
 pub(super) fn pair_region(request: &v1::PairRegionRequest, state: &State) -> Subject {
     let identity = request.identity.clone().unwrap_or_default();
+    if recovery::is_free_pairing(&identity, state) {
+        return Ok(None);
+    }
+
     let consequence = if identity.witness() {
         "It is a witness, which can vote but obtains no secrets"
     } else {
@@ -388,7 +392,7 @@ pub(super) fn check_approval(request: &v1::CheckApprovalRequest, state: &State) 
     } else if let Some(request) = &request.unpair_region {
         unpair_region(request, state)
     } else if let Some(region) = &request.recovery {
-        always(recovery::subject(region))
+        Ok(recovery::subject(region, state))
     } else if let Some(request) = &request.rebuild_node {
         recovery::rebuild_node(request, state)
     } else {

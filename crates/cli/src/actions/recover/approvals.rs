@@ -19,14 +19,14 @@ impl<O: Operator> Recovery<'_, O> {
         restore: Option<(&Node, &RebuildNodeRequest)>,
     ) -> Result<(), Failure> {
         let region = &step.region;
-        let recovery = CheckApprovalRequest {
+        let recovery = |region: &String| CheckApprovalRequest {
             recovery: Some(region.clone()),
             ..Default::default()
         };
 
         let mut calls = Vec::new();
         if let Some((node, request)) = restore.filter(|(node, _)| node.status.approvals) {
-            calls.push((node.session.admin(TIMEOUT)?, recovery.clone()));
+            calls.push((node.session.admin(TIMEOUT)?, recovery(region)));
             if request.accept_loss {
                 let rebuild_node = Some(RebuildNodeRequest {
                     secret: None,
@@ -57,7 +57,20 @@ impl<O: Operator> Recovery<'_, O> {
         };
         for site in survey.cluster_of(step).filter(is_involved) {
             if site.best.as_ref().is_some_and(|best| best.approvals) {
-                calls.push((site.session.admin_here(TIMEOUT)?, recovery.clone()));
+                // A site's own recovery includes its part in that of the others, so it needs no second approval.
+                let is_own = |planned: &Step| {
+                    let replaces_data = matches!(
+                        planned.action,
+                        Action::Restore { .. } | Action::CreateWitness | Action::Finish { .. }
+                    );
+                    replaces_data && planned.region == site.name
+                };
+                let recovered = if survey.plan.iter().any(is_own) {
+                    &site.name
+                } else {
+                    region
+                };
+                calls.push((site.session.admin_here(TIMEOUT)?, recovery(recovered)));
             }
         }
 

@@ -1,5 +1,6 @@
 //! Chooses the next step of a plan, and repeats it while it may still succeed.
 
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::time::Duration;
 
@@ -176,11 +177,29 @@ impl<O: Operator> Recovery<'_, O> {
             }
         }
 
+        // The steps of several regions can need the same approval.
+        let mut codes = BTreeSet::new();
+        requests.retain(|request| codes.insert(request.code.clone()));
         if requests.is_empty() {
             return first.map_or(Ok(()), Err);
         }
         if let Some(failure) = first {
             self.note(failure.to_string())?;
+        }
+
+        // An approval is valid only for the operator who asked for it.
+        let is_second_operator = self
+            .choices
+            .break_glass
+            .as_ref()
+            .is_some_and(|code| !code.is_empty());
+        if is_second_operator
+            && self
+                .done
+                .iter()
+                .any(|step| step.decision == Some(Decision::BreakGlass))
+        {
+            self.note("The first operator can finish the recovery with the earlier approvals, and needs no new one.".to_owned())?;
         }
         Err(Failure::ApprovalRequired(requests))
     }
