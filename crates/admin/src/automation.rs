@@ -1,6 +1,6 @@
 //! Automatic failover and failback.
 //!
-//! While a site is silent or has returned, the leader asks every member for its status, and lets the planner of
+//! While a site is down or has returned, the leader asks every member for its status, and lets the planner of
 //! `kmsctl recover` judge. It takes a step through the same calls as that command, as the operator `automatic`.
 
 mod countdown;
@@ -17,7 +17,7 @@ use crate::call::{AdminCall, OperatorCall};
 use crate::{AdminParts, log_outcome};
 use countdown::Countdown;
 use http::HeaderMap;
-use kms_diagnosis::{Candidate, automatic_steps, may_need_automatic_step};
+use kms_diagnosis::{Candidate, Standing, automatic_steps, may_need_automatic_step};
 use kms_domain::KmsError;
 use kms_platform::errors::OperationError;
 use kms_platform::identity::{Operator, Peer, Role};
@@ -28,8 +28,6 @@ use kms_service::{Call, Service};
 use kms_text::count;
 use metrics::{counter, gauge};
 use tokio::time::{Instant, sleep};
-
-pub(crate) use view::automatic_failovers;
 
 /// The pause between two looks at the other regions.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -72,26 +70,34 @@ impl Automation {
             sleep(INTERVAL).await;
             let (candidates, resolution) = Box::pin(self.candidates()).await;
 
-            // A region that has responded even once needs a whole new delay.
+            // A countdown outlasts a short return, so that a site that keeps restarting fails over too.
             let now = Instant::now();
-            let mut earlier = std::mem::take(&mut countdowns);
+            countdowns.retain(|subject, countdown| {
+                let is_subject = |candidate: &Candidate| {
+                    (&candidate.region, candidate.is_failback) == (&subject.0, subject.1)
+                };
+                candidates.iter().any(is_subject) || (!subject.1 && countdown.pause(now))
+            });
+
             let mut reports = Vec::new();
             for candidate in candidates {
                 let subject = (candidate.region.clone(), candidate.is_failback);
-                let mut countdown = earlier.remove(&subject).unwrap_or_default();
-                reports.push(countdown.advance(candidate, now));
-                countdowns.insert(subject, countdown);
+                reports.push(countdowns.entry(subject).or_default().advance(candidate, now));
             }
 
             let due = reports.iter().find(|report| report.due_in_s == Some(0));
             let due = due.map(|report| (report.region.clone(), report.is_failback));
             self.parts.automatic_steps.set(reports);
 
-            if let Some(subject) = due
-                && let Err(error) = Box::pin(self.take(&subject, resolution)).await
-            {
-                let countdown = countdowns.entry(subject).or_default();
-                countdown.record_failure(error.to_string(), Instant::now());
+            let Some(subject) = due else {
+                continue;
+            };
+            match Box::pin(self.take(&subject, resolution)).await {
+                Ok(()) => drop(countdowns.remove(&subject)),
+                Err(error) => {
+                    let countdown = countdowns.entry(subject).or_default();
+                    countdown.record_failure(error.to_string(), Instant::now());
+                }
             }
         }
     }
@@ -122,7 +128,12 @@ impl Automation {
         resolution: u64,
     ) -> Result<(), OperationError> {
         let (step, outcome) = if *is_failback {
-            ("failback", Box::pin(self.fail_back(region)).await)
+            // A failback waits long for a site that has stopped, and would delay its failover.
+            let outcome = tokio::select! {
+                outcome = Box::pin(self.fail_back(region)) => outcome,
+                () = self.until_down(region) => incomplete(format!("{region} is down again")),
+            };
+            ("failback", outcome)
         } else {
             ("failover", Box::pin(self.fail_over(region, resolution)).await)
         };
@@ -148,10 +159,16 @@ impl Automation {
         peers.into_iter().find(|peer| peer.region == region)
     }
 
+    async fn until_down(&self, region: &str) {
+        while !self.peer(region).is_some_and(|peer| Standing::of(&peer).is_down) {
+            sleep(INTERVAL).await;
+        }
+    }
+
     async fn fail_over(&self, region: &str, resolution: u64) -> Result<(), OperationError> {
         let request = v1::PromoteAfterLossRequest {
             lost: vec![region.to_owned()],
-            reason: format!("no member of the council reached {region} during the whole delay"),
+            reason: format!("{region} was down for every member of the council during the whole delay"),
             successor: Some(self.parts.config.region.to_string()),
             expected_resolution: Some(resolution),
             returns_early: true,

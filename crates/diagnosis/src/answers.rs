@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+use crate::rules::has_wrong_clock;
 use crate::text::list;
 use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind, Severity};
@@ -110,7 +111,7 @@ pub(crate) fn answer(topology: &Topology<'_>, region: &Region<'_>, problems: &[&
         .collect()
 }
 
-/// Whether the region is known to serve no caller.
+/// Whether the region is known to serve no AWS client.
 pub(crate) fn is_down(topology: &Topology<'_>, region: &Region<'_>, problems: &[&Problem]) -> bool {
     let shows_outage = |problem: &&Problem| match problem.code {
         ProblemKind::NoQuorum
@@ -123,7 +124,9 @@ pub(crate) fn is_down(topology: &Topology<'_>, region: &Region<'_>, problems: &[
         ProblemKind::AuditFailing | ProblemKind::NodeNotServing => region.nodes.len() >= region.voter_count(),
         _ => false,
     };
-    !region.is_serving() && !topology.is_below_floor(region) && problems.iter().any(shows_outage)
+    let has_outage =
+        !region.is_serving() && !topology.is_below_floor(region) && problems.iter().any(shows_outage);
+    has_outage || has_wrong_clock(topology, region)
 }
 
 fn unknown(reason: &str) -> Verdict {

@@ -3,7 +3,8 @@
 use kms_proto::admin::v1::{PeerHealth, RegionStatusResponse};
 
 use crate::Observations;
-use crate::topology::{LinkState, Topology};
+use crate::standing::LinkState;
+use crate::topology::Topology;
 
 /// The nodes of one region, and its view of its peers.
 #[derive(Clone, Debug)]

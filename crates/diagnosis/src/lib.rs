@@ -18,12 +18,14 @@ mod observation;
 mod plan;
 mod report;
 mod rules;
+mod standing;
 mod summary;
 #[cfg(test)]
 mod tests;
 mod text;
 mod topology;
 mod upgrade;
+mod votes;
 
 pub use answers::{Answer, Outcome, Question, StandIn};
 pub use catalog::ProblemKind;
@@ -39,9 +41,10 @@ pub use report::{
     AuditState, BackupState, Build, DiskState, Problem, Reachability, RegionSummary, Report, Severity,
 };
 pub use rules::CERTIFICATE_WARNING_S;
+pub use standing::{LinkState, NoVote, Standing};
 pub use text::short_duration;
-pub use topology::LinkState;
 pub use upgrade::{RequiredUpgrade, is_too_old};
+pub use votes::{LossProposal, check_founders, too_old};
 
 /// Summarizes each region and lists its problems, the most severe first.
 pub fn diagnose(observations: &Observations) -> Report {

@@ -31,6 +31,7 @@ pub use certificates::CERTIFICATE_WARNING_S;
 pub(crate) use certificates::first_certificate_expiry;
 pub(crate) use nodes::{builds, silent_members, worst_clock_offset_ms};
 pub(crate) use recovery::is_in_split_brain;
+pub(crate) use replication::has_wrong_clock;
 pub(crate) use seals::{is_sealed, unsealed};
 
 use crate::topology::{Region, Topology};

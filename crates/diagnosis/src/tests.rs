@@ -4,6 +4,7 @@ mod answers;
 mod automatic;
 mod availability;
 mod backups;
+mod combinations;
 mod failover;
 mod files;
 mod identities;
@@ -351,6 +352,7 @@ fn restored_region_gets_the_remaining_readmission_steps() {
             .action
     };
     world.restore(AP, "NOT_READMITTED");
+    world.view(EU, AP, |peer| peer.awaits_readmission = true);
     assert!(matches!(needs_break_glass(&world), Action::Readmit { .. }));
     world.restore(EU, "NOT_READMITTED");
     for (from, to) in [(US, EU), (US, AP), (EU, AP), (AP, EU)] {

@@ -4,15 +4,9 @@
 //! several clusters that use the same region names.
 
 use kms_proto::admin::v1::{NodeHealth, PeerHealth, RegionStatusResponse};
-use kms_proto::floor::is_below_floor;
 
+use crate::standing::{LinkState, Standing};
 use crate::{ContextObservation, NodeError, Observations, Reachability, RequiredUpgrade, is_too_old};
-
-/// A peer whose heartbeats have been failing for this long is silent. A shorter gap can be a leader election.
-const SILENT_AFTER_MS: u64 = 5_000;
-
-/// A successful heartbeat proves nothing after this long. Nodes apply the same limit before a failover.
-const HEARTBEAT_VALID_MS: u64 = 15_000;
 
 /// A leader sends a heartbeat every second, so a follower's is newer only if it leads by more than this.
 const HEARTBEAT_JITTER_MS: u64 = 2_000;
@@ -44,28 +38,17 @@ pub(crate) struct Region<'a> {
     pub(crate) health: Option<NodeHealth>,
 }
 
-/// The result of one region's heartbeats to another.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, serde::Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum LinkState {
-    /// The last heartbeat succeeded.
-    Up,
-    /// No heartbeat has completed since the node started.
-    Unknown,
-    /// The last heartbeat failed, but the peer responded recently. It has just stopped, or it responds with
-    /// an identity or a log position that the sender rejects.
-    Faulty,
-    /// The peer responds, but with a feature level below the floor, so the two exchange only heartbeats.
-    BelowFloor,
-    /// The peer has stopped responding.
-    Silent,
-}
-
 /// One region's view of another.
 pub(crate) struct Link<'t, 'a> {
     pub(crate) from: &'t Region<'a>,
     pub(crate) peer: &'t PeerHealth,
     pub(crate) state: LinkState,
+}
+
+impl Link<'_, '_> {
+    pub(crate) fn standing(&self) -> Standing {
+        Standing::with_link(self.peer, self.state)
+    }
 }
 
 impl<'a> Topology<'a> {
@@ -187,6 +170,54 @@ impl<'a> Topology<'a> {
     pub(crate) fn links_to(&self, region: &Region<'_>) -> Vec<Link<'_, 'a>> {
         let others = self.others(region).into_iter();
         others.filter_map(|other| other.link_to(&region.name)).collect()
+    }
+
+    /// The other members of the council of `region`, each with that region's view of it.
+    pub(crate) fn fellow_members<'t>(
+        &'t self,
+        region: &'t Region<'a>,
+    ) -> Vec<(&'t Region<'a>, Link<'t, 'a>)> {
+        let others = self.others(region).into_iter();
+        let links = others.filter_map(|other| Some((other, region.link_to(&other.name)?)));
+        links.filter(|(_, link)| link.peer.council_member).collect()
+    }
+
+    /// The views of `region` that count. A restored region's heartbeats fail until it is paired again.
+    pub(crate) fn sound_links_to(&self, region: &Region<'_>) -> Vec<Link<'_, 'a>> {
+        let mut links = self.links_to(region);
+        links.retain(|link| link.from.has_quorum() && !link.from.is_fenced());
+        links
+    }
+
+    /// Whether `region` is down for all its peers, and the observer has not found that the fault is in their network.
+    pub(crate) fn is_down(&self, region: &Region<'_>) -> bool {
+        let is_down = |link: &Link<'_, '_>| {
+            let sees_member = region.has_quorum()
+                && region.has_incarnation(&link.peer.incarnation)
+                && !link.peer.awaits_readmission;
+            let is_contradicted = sees_member
+                && !region.is_fenced()
+                && (region.is_serving() || link.state == LinkState::Silent);
+            link.standing().is_down && !is_contradicted
+        };
+        let links = self.sound_links_to(region);
+        !links.is_empty() && links.iter().all(is_down) && !self.is_below_floor(region)
+    }
+
+    /// Why `region` commits no change, or only revocations, according to a peer that reaches it.
+    pub(crate) fn write_problem(&self, region: &Region<'_>) -> Option<&str> {
+        let mut reached = self
+            .links_to(region)
+            .into_iter()
+            .filter(|link| link.state != LinkState::Silent);
+        reached.find_map(|link| link.peer.write_problem.as_deref())
+    }
+
+    /// Whether `region` could commit a step of a recovery. Its own nodes may be the only ones that show full disks.
+    pub(crate) fn can_write(&self, region: &Region<'_>) -> bool {
+        let is_full =
+            |node: &RegionStatusResponse| node.health.as_ref().is_some_and(|health| health.disk_full);
+        region.has_quorum() && self.write_problem(region).is_none() && !region.every_majority_has(is_full)
     }
 
     /// The upgrade that `region` needs, according to its own nodes or, if they know no level, to its peers.
@@ -492,7 +523,7 @@ impl<'a> Region<'a> {
         let reached_later = views.any(|view| {
             let is_newer = |ms: u64| ms.saturating_add(HEARTBEAT_JITTER_MS) < silent_ms;
             view.region == name
-                && link_state(view) == LinkState::Up
+                && LinkState::of(view) == LinkState::Up
                 && view.last_heard_ms.is_some_and(is_newer)
         });
         Some(Link {
@@ -501,21 +532,9 @@ impl<'a> Region<'a> {
             state: if reached_later {
                 LinkState::Up
             } else {
-                link_state(peer)
+                LinkState::of(peer)
             },
         })
-    }
-}
-
-fn link_state(peer: &PeerHealth) -> LinkState {
-    match (peer.last_heard_ms, &peer.problem) {
-        (None, _) => LinkState::Unknown,
-        (Some(..HEARTBEAT_VALID_MS), _) if peer.feature_level.is_some_and(is_below_floor) => {
-            LinkState::BelowFloor
-        }
-        (Some(..HEARTBEAT_VALID_MS), None) => LinkState::Up,
-        (Some(..SILENT_AFTER_MS), Some(_)) => LinkState::Faulty,
-        (Some(_), _) => LinkState::Silent,
     }
 }
 

@@ -34,6 +34,7 @@ pub struct Readiness {
     status: Arc<watch::Sender<ReadinessStatus>>,
     closing: Arc<AtomicBool>,
     outdated: Arc<AtomicBool>,
+    outage: Arc<Mutex<Option<String>>>,
     /// The time of the last request for each region in `stand_in.regions`.
     stood_in_at: Arc<Mutex<BTreeMap<RegionName, Instant>>>,
     /// When a balancer was last known to use each partner's nodes.
@@ -51,6 +52,7 @@ impl Default for Readiness {
             status: Arc::new(status),
             closing: Arc::default(),
             outdated: Arc::default(),
+            outage: Arc::default(),
             stood_in_at: Arc::default(),
             partners_reached_at: Arc::default(),
             outdated_check_at: Arc::default(),
@@ -75,6 +77,16 @@ impl Readiness {
     /// Records whether the region is fenced, or a stand-in partner's break-glass resolution has superseded it.
     pub fn set_outdated(&self, is_outdated: bool) {
         self.outdated.store(is_outdated, Ordering::SeqCst);
+    }
+
+    /// Records the fault for which the node is not serving. A node that is only starting or stopping has none.
+    pub fn set_outage(&self, outage: Option<String>) {
+        *self.outage.lock().unwrap_or_else(PoisonError::into_inner) = outage;
+    }
+
+    /// Returns that fault.
+    pub fn outage(&self) -> Option<String> {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Records that the node serves a request that is signed for `region`.

@@ -8,6 +8,7 @@ mod audit_serde;
 pub mod automatic_failover;
 pub mod balancer;
 pub mod floor;
+pub mod heartbeat;
 pub mod outage;
 pub mod protocol_text;
 mod redacted;

@@ -15,6 +15,7 @@ mod catch_up;
 mod connection;
 pub(crate) mod council;
 pub(crate) mod disables;
+pub(crate) mod fitness;
 mod heartbeat;
 mod hpke_key;
 pub(crate) mod kmip_reservations;

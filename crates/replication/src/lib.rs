@@ -41,6 +41,7 @@ mod tests;
 pub use audit_search::AuditSearcher;
 pub use calling_region::CallingRegion;
 pub use dial::{DialError, DialRegion};
+pub use driver::fitness::Faults;
 pub use driver::revocation_lists::revocation_lists_of_peers;
 pub use driver::{
     Clock, CouncilError, Failure, Handle, HeartbeatResponse, Options, PeerHeartbeat, PeerStatus, start,
@@ -54,6 +55,7 @@ pub use local_region::{LocalRegion, Outcome, RegionFuture};
 pub use receiver::{Receiver, ReceiverOptions, receiver};
 pub use recovery::inventory::SiteInventory;
 pub use recovery::preview::{FailoverPreview, OrphanCounts};
+pub use recovery::returns::automatic_failovers;
 pub use reseal::{incarnation_of_peer, incarnation_of_region};
 pub use statuses::StatusSource;
 pub use witness::Witness;

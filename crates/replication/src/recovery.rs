@@ -7,4 +7,5 @@ mod fence;
 pub(crate) mod inventory;
 pub(crate) mod peer_log_positions;
 pub(crate) mod preview;
+pub(crate) mod returns;
 pub(crate) mod rollback_detection;

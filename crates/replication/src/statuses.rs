@@ -9,6 +9,7 @@ use prost::Message;
 use tokio::task::JoinSet;
 
 use crate::ReplicationError;
+use crate::driver::fitness::Faults;
 use crate::driver::{Handle, Shared, call_with_timeout, client};
 use crate::frame::Route;
 
@@ -17,6 +18,9 @@ use crate::frame::Route;
 pub trait StatusSource: Send + Sync {
     /// Returns the parts of the node's status that other regions may see, or the reason why it has none.
     async fn status(&self) -> Result<RegionStatusResponse, String>;
+
+    /// Returns the node's faults, for its heartbeat responses. It must not wait for a disk.
+    fn faults(&self) -> Faults;
 }
 
 impl Handle {

@@ -87,7 +87,7 @@ provider = "file"               # Setup writes a plain root.key for each node. F
 # guest_sessions = false        # Optional: true makes them accept each other's sessions
 # forward_plaintexts = false    # Optional: true forwards the calls that a stand-in cannot serve
 # [failover]                    # Optional, and recommended with three regions or more: fail over and back automatically
-# automatic_after_s = 300       # How long a site must be silent first: at least 30
+# automatic_after_s = 300       # How long a site must be down first: at least 30
 
 # [settings]                    # Optional: your own settings for every kmsd.toml
 # log.format = "json"

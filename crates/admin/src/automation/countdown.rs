@@ -6,7 +6,7 @@ use kms_diagnosis::Candidate;
 use kms_proto::admin::v1::AutomaticStep;
 use tokio::time::Instant;
 
-/// A countdown stands still during an interruption of up to this long, such as one lost response. It starts again after a
+/// A countdown stands still during an interruption of up to this long, such as one lost response or a short return. It starts again after a
 /// longer one, which includes a pause of this process. With a silent site, verdicts can be three seconds apart.
 const INTERRUPTION_MAX: Duration = Duration::from_secs(10);
 
@@ -54,16 +54,22 @@ impl Countdown {
             _ => {}
         }
 
-        let mut left = wait
-            .unblocked
-            .saturating_sub(self.unblocked_for)
-            .max(wait.silence);
+        let mut left = wait.unblocked.saturating_sub(self.unblocked_for);
+        if !wait.is_ready {
+            left = left.max(Duration::from_secs(1));
+        }
         if let Some(failure) = &self.failure {
             left = left.max(failure.pause.saturating_sub(now - failure.at));
             step.obstacle = Some(failure.reason.clone());
         }
         step.due_in_s = Some(left.as_secs() + u64::from(left.subsec_nanos() > 0));
         step
+    }
+
+    /// Stands still while there is no verdict. Returns whether the countdown may still continue.
+    pub(super) fn pause(&mut self, now: Instant) -> bool {
+        self.is_blocked = true;
+        self.unblocked_at.is_some_and(|at| now - at <= INTERRUPTION_MAX)
     }
 
     /// Postpones the next attempt, for longer each time. The time that the attempt took is no interruption.
@@ -96,7 +102,7 @@ mod tests {
     ) -> Option<u64> {
         let wait = Wait {
             unblocked: Duration::from_secs(30),
-            silence: Duration::ZERO,
+            is_ready: true,
         };
         let mut last = None;
         for second in seconds.0..=seconds.1 {
@@ -136,6 +142,15 @@ mod tests {
 
         // A paused process gets no verdicts at all.
         assert_eq!(advance(&mut countdown, start, (500, 500), false), Some(30));
+    }
+
+    #[test]
+    fn short_return_of_the_site_only_pauses_the_countdown() {
+        let (mut countdown, start) = (Countdown::default(), Instant::now());
+        advance(&mut countdown, start, (0, 10), false);
+        assert!(countdown.pause(start + Duration::from_secs(15)));
+        assert_eq!(advance(&mut countdown, start, (18, 18), false), Some(20));
+        assert!(!countdown.pause(start + Duration::from_secs(29)));
     }
 
     #[test]

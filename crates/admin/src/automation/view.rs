@@ -7,14 +7,10 @@ use crate::call::AdminCall;
 use futures_util::future::join_all;
 use kms_diagnosis::{ContextObservation, NodeError, NodeObservation, Observations};
 use kms_domain::State;
-use kms_domain::vocabulary::{RegionName, Timestamp};
+use kms_domain::vocabulary::RegionName;
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
-use kms_proto::automatic_failover::REQUESTER;
-use kms_replication::StatusSource;
-
-/// Earlier failovers lengthen the wait for a failback only if they were this recent.
-const RECENT_MS: u64 = 7 * 86_400_000;
+use kms_replication::{Faults, StatusSource, automatic_failovers};
 
 impl Automation {
     /// Status is not audited, so these calls bypass the trail.
@@ -105,33 +101,24 @@ impl StatusSource for Automation {
             ..status
         })
     }
+
+    fn faults(&self) -> Faults {
+        Faults {
+            outage: self.parts.readiness.outage(),
+            write_problem: self.parts.raft.write_problem(),
+        }
+    }
 }
 
 impl AdminCall {
     /// Returns `None` until the node has a region.
     pub(crate) fn automatic_failover(&self, state: &State) -> Option<v1::AutomaticFailover> {
-        state.region().map(|_| v1::AutomaticFailover {
+        state.region().map(|own| v1::AutomaticFailover {
+            awaits_failback: state.has_unmerged_changes()
+                || (automatic_failovers(state, &own.name) > 0 && state.awaits_failback()),
             after_s: self.config.failover.map(|section| section.automatic_after_s),
             suspended_s: self.suspended_s(state),
             steps: self.automatic_steps.get(),
         })
     }
-}
-
-/// Returns the number of a region's recent automatic failovers, and the time of the newest. `None` unless its newest
-/// failover was automatic.
-pub(crate) fn automatic_failovers(state: &State, region: &RegionName) -> Option<(u32, Timestamp)> {
-    let numbers = state.loss(region).into_iter().flat_map(|loss| &loss.resolutions);
-    let mut motions = numbers
-        .rev()
-        .filter_map(|number| Some(&state.resolution(*number)?.motion));
-    let newest = motions.next().filter(|motion| motion.operator == REQUESTER)?;
-
-    let earlier = motions
-        .take_while(|motion| newest.time.since_ms(motion.time) < RECENT_MS)
-        .filter(|motion| motion.operator == REQUESTER);
-    Some((
-        u32::try_from(earlier.count() + 1).unwrap_or(u32::MAX),
-        newest.time,
-    ))
 }

@@ -68,6 +68,7 @@ impl AdminCall {
             return Err(KmsError::IdentityConflict(text).into());
         }
         drop(view);
+        self.replication.end_probation(&region).await;
 
         if is_at_accounts {
             return Box::pin(self.give_back_accounts(&region)).await;

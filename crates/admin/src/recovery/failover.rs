@@ -10,21 +10,18 @@ use super::break_glass::BreakGlass;
 use crate::call::AdminCall;
 use crate::convert::time;
 use crate::council::{VOTING_TIMEOUT, council_error, current_members, member, refuse, region_name};
+use kms_diagnosis::Standing;
 use kms_domain::council::validate_motion;
 use kms_domain::model::council::{CouncilMember, Motion};
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{KmsError, State};
 use kms_platform::errors::OperationError;
 use kms_proto::admin::v1;
-use kms_proto::floor::upgrade_step;
+use kms_proto::heartbeat;
 use kms_replication::{CouncilError, FailoverPreview, OrphanCounts};
 use kms_text::count;
 use plan::FailoverPlan;
 use tokio::time::Instant;
-
-/// A region counts as running if it answered a heartbeat within this time and none has failed since. This
-/// is generous because followers send a heartbeat only every five seconds.
-pub(crate) const REACHABLE_WITHIN: Duration = Duration::from_secs(15);
 
 /// How long a call waits for the orphans to get a primary. Failover continues after this timeout.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -168,36 +165,39 @@ impl AdminCall {
         Ok(())
     }
 
+    /// Returns this node's view of each peer.
+    pub(crate) fn peer_contacts(&self, state: &State) -> Vec<v1::PeerHealth> {
+        state.peers().map(|peer| self.peer_contact(state, peer)).collect()
+    }
+
+    /// Returns this node's view of a region. One that is not paired has never responded.
+    fn contact_of(&self, region: &RegionName) -> v1::PeerHealth {
+        let state = &self.raft.view().state;
+        let contact = state.peer(region).map(|peer| self.peer_contact(state, peer));
+        contact.unwrap_or_default()
+    }
+
     /// Whether a region has answered its last heartbeat. One that is too old counts: it exchanges nothing else with this
     /// region, but still serves its callers and changes its keys.
     pub(crate) fn is_running(&self, region: &RegionName) -> bool {
-        self.replication
-            .heartbeat(region)
-            .is_some_and(|last| last.is_running() && last.silent_for < REACHABLE_WITHIN)
+        Standing::of(&self.contact_of(region)).is_running
     }
 
-    /// Whether a region runs, and can also vote and exchange records with this one.
+    /// Whether a region runs, and can also exchange records with this one.
     pub(crate) fn can_take_part(&self, region: &RegionName) -> bool {
-        self.is_running(region) && self.replication.has_responded(region)
+        self.is_running(region) && self.too_old(region).is_none()
     }
 
-    /// Returns the explanation for operators if a region runs, but is too old to take part.
     fn too_old(&self, region: &RegionName) -> Option<String> {
-        (self.is_running(region) && !self.can_take_part(region)).then(|| {
-            format!(
-                "{region} is reachable, but too old to work with this region: {}",
-                upgrade_step(region.as_str())
-            )
-        })
+        kms_diagnosis::too_old(&self.contact_of(region))
     }
 
     /// Fails unless the region is known not to run. A node that has just started has not received any
-    /// heartbeat response yet, so it must first have tried for `REACHABLE_WITHIN`.
+    /// heartbeat response yet, so it must first have tried for as long as a response would count.
     pub(crate) fn check_is_not_running(&self, region: &RegionName) -> Result<(), OperationError> {
-        let is_known = self
-            .replication
-            .heartbeat(region)
-            .is_some_and(|last| last.last_response_at.is_some() || last.silent_for >= REACHABLE_WITHIN);
+        let is_known = self.replication.heartbeat(region).is_some_and(|last| {
+            last.last_response_at.is_some() || last.silent_for >= Duration::from_millis(heartbeat::VALID_MS)
+        });
         let text = if let Some(too_old) = self.too_old(region) {
             format!("{too_old}. To give up its replicas anyway, pass --although-it-answers")
         } else if self.is_running(region) {

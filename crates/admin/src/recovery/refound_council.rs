@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::break_glass::BreakGlass;
-use super::failover::REACHABLE_WITHIN;
 use crate::call::AdminCall;
 use crate::council::{VOTING_TIMEOUT, council_error, member, own_name, refuse, region_name};
+use kms_diagnosis::check_founders;
 use kms_domain::State;
 use kms_domain::council::validate_motion;
 use kms_domain::model::council::{CouncilMember, Motion};
@@ -106,7 +106,9 @@ impl AdminCall {
             ));
         }
 
-        let (members, founders) = self.members_and_founders(state, own, without)?;
+        let listed = Vec::from_iter(without.iter().map(ToString::to_string));
+        check_founders(&self.peer_contacts(state), &listed).or_else(refuse)?;
+        let (members, founders) = Self::members_and_founders(state, own, without)?;
 
         let mut order: Vec<RegionName> = members.iter().map(|member| member.region.clone()).collect();
         order.sort_by_key(|region| {
@@ -132,7 +134,6 @@ impl AdminCall {
 
     /// Returns the members of the re-formed council, and those of them that were restored.
     fn members_and_founders(
-        &self,
         state: &State,
         own: &RegionName,
         without: &BTreeSet<RegionName>,
@@ -148,65 +149,19 @@ impl AdminCall {
         let mut founders = Vec::new();
         for region in names {
             let former = before.iter().find(|member| member.region == *region);
-            let paired = member(state, region);
             // An excluded region may have been recreated without a backup. It keeps its old incarnation in
             // the council, so it does not count as restored.
-            // A witness may still run, because it has nothing that the restored regions missed.
-            let is_left_out =
-                without.contains(region) && (paired.as_ref().ok() != former || state.is_witness(region));
             let current = match former {
-                Some(former) if is_left_out => former.clone(),
-                _ => paired?,
+                Some(former) if without.contains(region) && region != own => former.clone(),
+                _ => member(state, region)?,
             };
 
-            let is_restored = former != Some(&current);
-            if state.is_witness(region) && !is_restored && !is_left_out {
-                return refuse(format!(
-                    "the witness {region} was not restored: restore it too, or pass `--without {region}`"
-                ));
-            }
-            if !is_left_out {
-                self.check_founder(region, region == own, is_restored, without)?;
-            }
-
-            if is_restored {
+            if former != Some(&current) {
                 founders.push(region.clone());
             }
             members.push(current);
         }
         Ok((members, founders))
-    }
-
-    /// Fails if a restored region is unreachable, if a region that was not restored is still running, or if
-    /// one is missing and not listed in `without`.
-    fn check_founder(
-        &self,
-        region: &RegionName,
-        is_own: bool,
-        is_restored: bool,
-        without: &BTreeSet<RegionName>,
-    ) -> Result<(), CouncilError> {
-        if is_own {
-            return Ok(());
-        }
-        let greeting = self.replication.heartbeat(region);
-        let recent = greeting
-            .filter(|greeting| greeting.last_response_at.is_some() && greeting.silent_for < REACHABLE_WITHIN);
-        match (is_restored, recent) {
-            (_, Some(greeting)) if greeting.problem.is_some() => refuse(greeting.problem.unwrap_or_default()),
-            (true, Some(_)) => Ok(()),
-            (true, None) => refuse(format!("{region} was restored but is unreachable: wait for it")),
-            (false, Some(_)) => refuse(format!(
-                "{region} is still running and has the changes that the restored regions missed: readmit \
-                 them from there, one at a time (`kmsctl --context {region} disaster readmit REGION \
-                 --break-glass`)"
-            )),
-            (false, None) if without.contains(region) => Ok(()),
-            (false, None) => refuse(format!(
-                "{region} was not restored yet: restore it and pair it with the others, or pass \
-                 `--without {region}`"
-            )),
-        }
     }
 
     fn motion_to_refound(&self, state: &State, plan: &RefoundPlan, reason: &str) -> Motion {

@@ -1,12 +1,12 @@
 //! Builds `NodeHealth`, the input of `kmsctl status`.
 
 use super::key_warnings;
-use crate::automation::automatic_failovers;
 use crate::call::AdminCall;
 use crate::certificates::{expiries, personal_expiries};
 use crate::recovery::failback::accounts::has_accounts_of;
 use crate::recovery::failback::{has_keys_of, has_movable_keys_of};
 use kms_domain::State;
+use kms_domain::council::is_known_as;
 use kms_domain::limits::LOG_TIME_LAG_MS_MAX;
 use kms_domain::model::identity::AccountStatus;
 use kms_domain::model::rows::PeerRegion;
@@ -16,7 +16,7 @@ use kms_platform::clock::milliseconds;
 use kms_proto::admin::v1;
 use kms_proto::outage::KMIP_DOUBT;
 use kms_raft::View;
-use kms_replication::PeerHeartbeat;
+use kms_replication::{PeerHeartbeat, automatic_failovers};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -191,39 +191,48 @@ impl AdminCall {
         }
     }
 
-    pub(crate) fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
+    /// Returns this node's view of a peer, except for what it would give back in a failback.
+    pub(crate) fn peer_contact(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
         let heartbeat = self.replication.heartbeat(&peer.name);
         let heartbeat = heartbeat.as_ref();
-        let has_accounts = has_accounts_of(state, &peer.name);
-        let automatic = automatic_failovers(state, &peer.name);
+        let member = state.council().iter().find(|member| member.region == peer.name);
 
         v1::PeerHealth {
             region: peer.name.to_string(),
             incarnation: peer.incarnation.to_string(),
             last_heard_ms: heartbeat.map(|heartbeat| milliseconds(heartbeat.silent_for)),
             problem: heartbeat.and_then(|heartbeat| heartbeat.problem.clone()),
+            outage: heartbeat.and_then(|heartbeat| heartbeat.faults.outage.clone()),
+            write_problem: heartbeat.and_then(|heartbeat| heartbeat.faults.write_problem.clone()),
             clock_offset_ms: heartbeat.and_then(|heartbeat| Some(heartbeat.response?.clock_offset_ms)),
-            council_member: state.is_member(&peer.name),
+            council_member: member.is_some(),
+            awaits_readmission: member.is_some_and(|member| !is_known_as(state, member)),
             lost: state.is_lost(&peer.name),
             witness: peer.is_witness,
             feature_level: self.replication.feature_level(&peer.name),
             split_brain: heartbeat.is_some_and(|heartbeat| is_split_brain(state, &peer.name, heartbeat)),
+            ..Default::default()
+        }
+    }
+
+    pub(crate) fn peer_health(&self, state: &State, peer: &PeerRegion) -> v1::PeerHealth {
+        let has_accounts = has_accounts_of(state, &peer.name);
+        let automatic_failovers = automatic_failovers(state, &peer.name);
+
+        v1::PeerHealth {
             lag_ms: self
                 .replication
                 .peer(&peer.name)
                 .and_then(|shipping| shipping.pending_since)
                 .map(|since| milliseconds(since.elapsed())),
-            primary_keys: None,
-            home_accounts: None,
             // Otherwise the keys decide, which `with_counts` examines.
             awaits_failback: has_accounts.then_some(true),
-            imported_keys: 0,
-            automatic_failovers: automatic.map_or(0, |(count, _)| count),
-            automatic_failover_age_s: automatic.map(|(_, newest)| self.clock.now().since_ms(newest) / 1_000),
-            awaits_automatic_failback: automatic.is_some()
+            automatic_failovers,
+            awaits_automatic_failback: automatic_failovers > 0
                 && !state.is_lost(&peer.name)
                 && (has_accounts || has_movable_keys_of(state, &peer.name)),
             balancer_reached_ms: self.readiness.partner_reached_age(&peer.name).map(milliseconds),
+            ..self.peer_contact(state, peer)
         }
     }
 }

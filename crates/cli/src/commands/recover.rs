@@ -59,6 +59,9 @@ pub(crate) struct Recover {
     /// Fail back, although the successor then erases its copy of the key material that was imported there
     #[arg(long, help_heading = "Decisions")]
     move_imported_material: bool,
+    /// Fail over from a site that refuses changes but still serves, although keys without a copy elsewhere then stop
+    #[arg(long, help_heading = "Decisions")]
+    although_it_answers: bool,
     /// Act without a majority of the regions. Without a value, prints a code with which a second operator must
     /// repeat the command within 15 minutes
     #[arg(long, value_name = "APPROVAL", num_args = 0..=1, default_missing_value = "")]

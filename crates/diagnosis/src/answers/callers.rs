@@ -10,12 +10,20 @@ use kms_text::{count, plural};
 
 use super::{Outcome, StandIn, Verdict, unknown};
 use crate::HttpEndpoint;
+use crate::rules::has_wrong_clock;
 use crate::text::list;
 use crate::topology::{Region, Topology};
 
 pub(super) fn now(topology: &Topology<'_>, region: &Region<'_>) -> Verdict {
     if topology.is_witness(region) {
         return lose_witness();
+    }
+
+    if region.is_serving() && has_wrong_clock(topology, region) {
+        return (
+            Outcome::Unsafe,
+            "it rejects AWS clients, and its load balancer still sends them to it".to_owned(),
+        );
     }
 
     let is_unchecked =
@@ -266,7 +274,8 @@ fn ready_partners<'t, 'a>(topology: &'t Topology<'a>, region: &Region<'_>) -> Ve
         let is_superseded = other
             .node_health()
             .any(|(_, health)| health.superseded_by.is_some());
-        other.stands_in_for(region) && other.is_serving() && !is_superseded && !topology.is_failed_over(other)
+        let serves = other.is_serving() && !has_wrong_clock(topology, other);
+        other.stands_in_for(region) && serves && !is_superseded && !topology.is_failed_over(other)
     });
     partners
 }

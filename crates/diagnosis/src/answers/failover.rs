@@ -4,6 +4,7 @@ use kms_proto::admin::v1::AutomaticStep;
 
 use super::{Outcome, Verdict, unknown};
 use crate::plan::automatic::{check_can_fail_over, delay_of, reported_step};
+use crate::rules::has_wrong_clock;
 use crate::text::duration;
 use crate::topology::{Region, Topology};
 
@@ -25,6 +26,13 @@ pub(super) fn answer(topology: &Topology<'_>, region: &Region<'_>) -> Option<Ver
             "done; the failback needs `kmsctl recover`"
         };
         return Some((Outcome::Partial, text.to_owned()));
+    }
+
+    // An automatic failover must not stop the calls that still work.
+    let is_impaired = topology.write_problem(region).is_some() || has_wrong_clock(topology, region);
+    if is_impaired && region.is_serving() {
+        let text = format!("none follows, because {} still serves some calls", region.name);
+        return Some((Outcome::Partial, text));
     }
 
     let Some(delay) = links.iter().filter_map(|link| delay_of(link.from)).max() else {

@@ -6,12 +6,14 @@
 use std::time::Duration;
 
 use kms_proto::admin::v1::{AutomaticFailover, AutomaticStep, PeerHealth};
+use kms_proto::heartbeat::VALID_MS;
 
-use super::failover::from_successor;
+use super::failover::{failover, from_successor};
 use super::{Action, Step, steps};
 use crate::Observations;
+use crate::standing::{LinkState, Standing};
 use crate::text::duration;
-use crate::topology::{Link, LinkState, Region, Topology};
+use crate::topology::{Link, Region, Topology};
 
 /// A returned site must be healthy for this many delays. Each further recent failover doubles that.
 const FAILBACK_DELAYS: u32 = 3;
@@ -28,7 +30,7 @@ const LAG_MS_MAX: u64 = 15_000;
 /// A failover or a failback that a site is to consider.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Candidate {
-    /// The region that is silent, or has returned.
+    /// The region that is down, or has returned.
     pub region: String,
     /// Whether the step is a failback.
     pub is_failback: bool,
@@ -36,14 +38,14 @@ pub struct Candidate {
     pub wait: Result<Wait, String>,
 }
 
-/// The two times that must pass before a step.
+/// What must happen before a step.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Wait {
     /// How long nothing must have blocked the step. After all regions have lost contact, this gives each the same
     /// time to return.
     pub unblocked: Duration,
-    /// How much longer the region must be silent towards every member and every load balancer.
-    pub silence: Duration,
+    /// Whether the step could be taken now. A site that has only just stopped is not yet down.
+    pub is_ready: bool,
 }
 
 /// Returns the steps that `site` is to consider. The observations must not prefer a context, so that all sites agree
@@ -64,13 +66,13 @@ pub fn automatic_steps(observations: &Observations, site: &str) -> Vec<Candidate
             continue;
         };
 
-        let is_failback = link.state == LinkState::Up;
+        let is_failback = link.state == LinkState::Up && link.standing().works();
         let wait = if !is_failback {
             // If another site is better placed, that one reports the step.
             if from_successor(topology, region).is_some_and(|best| best.from.name != site.name) {
                 continue;
             }
-            wait_for_failover(topology, plan, &link, region, delay)
+            wait_for_failover(topology, region, delay)
         } else if link.peer.awaits_automatic_failback {
             wait_for_failback(topology, plan, &link, region, delay)
         } else {
@@ -88,39 +90,29 @@ pub fn automatic_steps(observations: &Observations, site: &str) -> Vec<Candidate
 
 /// Whether a site's own view of a peer gives it a reason to ask the other members for theirs.
 pub fn may_need_automatic_step(peer: &PeerHealth) -> bool {
-    can_fail_over(peer) && (peer.problem.is_some() || peer.awaits_automatic_failback)
+    can_fail_over(peer) && (!Standing::of(peer).works() || peer.awaits_automatic_failback)
 }
 
 fn can_fail_over(peer: &PeerHealth) -> bool {
     peer.council_member && !peer.witness && !peer.lost
 }
 
-fn wait_for_failover(
-    topology: &Topology<'_>,
-    plan: &[Step],
-    link: &Link<'_, '_>,
-    region: &Region<'_>,
-    delay: Duration,
-) -> Result<Wait, String> {
-    let (site, name) = (link.from, &region.name);
+fn wait_for_failover(topology: &Topology<'_>, region: &Region<'_>, delay: Duration) -> Result<Wait, String> {
+    let name = &region.name;
     let links = topology.links_to(region);
-    if let Some(up) = links.iter().find(|link| link.state == LinkState::Up) {
+    if let Some(up) = links.iter().find(|link| link.standing().works()) {
         return Err(format!("{} still reaches {name}", up.from.name));
     }
-    if topology.is_up(region) {
+    if region.is_serving() || topology.is_below_floor(region) {
         return Err(format!("{name} still responds"));
     }
     check_can_fail_over(topology, region)?;
-    if !site.is_serving() {
-        return Err(format!("{} serves no callers itself", site.name));
-    }
 
-    // A site that responds as another incarnation, or on old disks, needs a person.
-    let silent_ms = links
+    let is_recent = |link: &Link<'_, '_>| link.peer.last_heard_ms.is_none_or(|ms| ms < CONTACT_VALID_MS);
+    if links
         .iter()
-        .map(|link| link.peer.last_heard_ms.unwrap_or(0))
-        .min();
-    if silent_ms < Some(CONTACT_VALID_MS) {
+        .any(|link| is_recent(link) && !link.standing().is_down)
+    {
         return Err(format!("{name} responded only a moment ago"));
     }
 
@@ -137,23 +129,14 @@ fn wait_for_failover(
         ));
     }
 
-    // The plan has the step only once every member has found the region silent.
-    let failover = Action::FailOver {
-        lost: vec![name.clone()],
-        to: site.name.clone(),
-    };
-    let is_planned = plan
-        .iter()
-        .any(|step| step.action == failover && step.decision.is_none());
-    let silent_ms = silent_ms
-        .into_iter()
-        .chain(unused_ms)
-        .min()
-        .filter(|_| is_planned);
-    let silent_for = Duration::from_millis(silent_ms.unwrap_or(0));
+    // Other balancers than the generated one may check only every few seconds.
+    let is_unused = unused_ms.is_none_or(|ms| ms >= VALID_MS || Duration::from_millis(ms) >= delay);
+    let planned = failover(topology, region);
     Ok(Wait {
         unblocked: delay,
-        silence: delay.saturating_sub(silent_for),
+        is_ready: is_unused
+            && topology.is_down(region)
+            && planned.is_ok_and(|step| step.has_majority && step.lost.len() == 1),
     })
 }
 
@@ -165,29 +148,20 @@ pub(crate) fn check_can_fail_over(topology: &Topology<'_>, region: &Region<'_>) 
     }
     check_members(topology, &members)?;
 
-    // A site that keeps failing then causes one failover, and not one for each outage.
-    for member in members.into_iter().chain([region]) {
-        if let Some(peer) = member.peers().find(|peer| peer.awaits_automatic_failback) {
-            return Err(format!(
-                "{} has not failed back since its last failover",
-                peer.region
-            ));
-        }
+    let Some(Link { from: successor, .. }) = from_successor(topology, region) else {
+        return Err("no other site serves callers and accepts changes".to_owned());
+    };
+    if settings_of(successor).is_some_and(|settings| settings.awaits_failback) {
+        return Err(format!(
+            "{} has not failed back since its last failover",
+            successor.name
+        ));
     }
 
-    // A site that has nothing to take back, or that an operator has failed back, gets no more failovers than any other.
-    for link in topology.links_to(region) {
-        let wait = delay_of(link.from).map(|delay| healthy_time(link.peer, delay).as_secs());
-        if let Some(age_s) = link
-            .peer
-            .automatic_failover_age_s
-            .filter(|age_s| Some(*age_s) < wait)
-        {
-            return Err(format!(
-                "{} failed over only {} ago",
-                region.name,
-                duration(age_s)
-            ));
+    // The observer may reach a member that the successor does not.
+    for (member, link) in topology.fellow_members(successor) {
+        if let Some(no_vote) = link.standing().no_vote.filter(|_| member.name != region.name) {
+            return Err(format!("{} {}", member.name, no_vote.phrase()));
         }
     }
     Ok(())
@@ -274,7 +248,7 @@ fn wait_for_failback(
 
     Ok(Wait {
         unblocked: healthy_time(link.peer, delay),
-        silence: Duration::ZERO,
+        is_ready: true,
     })
 }
 
@@ -288,7 +262,7 @@ fn settings_of<'r>(region: &'r Region<'_>) -> Option<&'r AutomaticFailover> {
     region.health.as_ref()?.automatic_failover.as_ref()
 }
 
-/// How long a site lets another be silent. `None` if it takes no automatic step.
+/// How long a site lets another be down. `None` if it takes no automatic step.
 pub(crate) fn delay_of(site: &Region<'_>) -> Option<Duration> {
     Some(Duration::from_secs(settings_of(site)?.after_s?.into()))
 }

@@ -48,22 +48,29 @@ impl<'a> RegionPlan<'_, 'a> {
             return false;
         }
 
-        let (action, description) = if topology.is_witness(region) {
-            (Action::CreateWitness, format!("Create the witness {name} again."))
+        if topology.is_witness(region) {
+            self.create_witness();
+            return true;
+        }
+
+        let node_id = first.node_id;
+        let source = if has_no_data(first) {
+            "its backup store"
         } else {
-            let node_id = first.node_id;
-            let source = if has_no_data(first) {
-                "its backup store"
-            } else {
-                "that node's disk or its backup store, whichever is newer"
-            };
-            (
-                Action::Restore { node_id },
-                format!("Restore {name} on node {node_id}, from {source}."),
-            )
+            "that node's disk or its backup store, whichever is newer"
         };
-        self.add(action, Some(Decision::DisksAreGone), description);
+        let description = format!("Restore {name} on node {node_id}, from {source}.");
+        self.add(
+            Action::Restore { node_id },
+            Some(Decision::DisksAreGone),
+            description,
+        );
         true
+    }
+
+    pub(super) fn create_witness(&mut self) {
+        let description = format!("Create the witness {} again.", self.region.name);
+        self.add(Action::CreateWitness, Some(Decision::DisksAreGone), description);
     }
 
     fn is_rolled_back(&self) -> bool {

@@ -1,8 +1,9 @@
 //! The steps with which a region that has a new incarnation takes its place among the others.
 
+use super::failover::{Vote, vote};
 use super::{Action, Decision, RegionPlan};
-use crate::Reachability;
 use crate::topology::{Region, Topology};
+use crate::{Reachability, check_founders};
 
 /// Whether a region has, or is about to get, an incarnation that the council has not accepted.
 fn awaits_readmission(topology: &Topology<'_>, region: &Region<'_>) -> bool {
@@ -114,7 +115,7 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
             };
 
             // A region that has yet to get its data plans the pairing itself.
-            let is_later = !other.has_quorum() || other.fence_cause() == Some("ROLLED_BACK");
+            let is_later = !topology.can_write(other) || other.fence_cause() == Some("ROLLED_BACK");
             if is_needed && (!is_later || (gets_new_data && other.name < *name)) {
                 let with = other.name.clone();
                 let description = format!("Pair {name} with {with} again.");
@@ -147,13 +148,13 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
     fn readmit(&mut self, peers: &[&Region<'_>]) {
         let Self { topology, region, .. } = *self;
         let name = &region.name;
-        let is_voter = |other: &Region<'_>| {
-            other.has_quorum() && !other.is_fenced() && !awaits_readmission(topology, other)
+        let can_propose = |other: &Region<'_>| {
+            topology.can_write(other) && !other.is_fenced() && !awaits_readmission(topology, other)
         };
 
         let sites = peers
             .iter()
-            .filter(|other| is_voter(other) && !topology.is_witness(other));
+            .filter(|other| can_propose(other) && !topology.is_witness(other));
         let Some(by) = sites.min_by_key(|other| !topology.is_preferred(other)) else {
             return self.refound(peers);
         };
@@ -169,19 +170,25 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
             self.form_council(by, peers);
         }
 
-        let members = by
-            .peers()
-            .filter(|peer| is_first_council || peer.council_member)
-            .count()
-            + 1;
-        let voting = peers.iter().filter(|other| {
-            let is_member = by
-                .peer(&other.name)
-                .is_none_or(|peer| is_first_council || (peer.council_member && !peer.lost));
-            is_voter(other) && is_member
-        });
+        // A first council has every region's vote, and so a majority without the one that it readmits.
+        let vote = match peers.len() {
+            _ if !is_first_council => vote(topology, by, std::slice::from_ref(name)),
+            0 | 1 => Vote::BreakGlass,
+            _ => Vote::Majority,
+        };
+        let decision = matches!(vote, Vote::BreakGlass).then_some(Decision::BreakGlass);
+        match vote {
+            Vote::Majority | Vote::BreakGlass => {}
+            Vote::Soon => self.add(
+                Action::Wait,
+                None,
+                format!("Wait until the council can vote on {name}."),
+            ),
+            Vote::Missing(reason) => self.by_hand(format!(
+                "Let the council vote on {name}, which it cannot while {reason}."
+            )),
+        }
 
-        let decision = (voting.count() * 2 <= members).then_some(Decision::BreakGlass);
         let description = format!(
             "Have {} readmit {name} to the council, and manage its keys until it has caught up.",
             by.name
@@ -226,7 +233,7 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
 
         // The restores must not be split into two councils, so each has to be ready first.
         let is_ready = |other: &&Region<'_>| {
-            other.has_quorum()
+            topology.can_write(other)
                 && other
                     .health
                     .as_ref()
@@ -236,10 +243,19 @@ impl<'t, 'a> RegionPlan<'t, 'a> {
             let description = "Wait until the other sites are restored.".to_owned();
             self.add(Action::Wait, None, description);
         }
+
+        let without = Vec::from_iter(absent.iter().map(|other| other.name.clone()));
+        if let Some(health) = region.health.as_ref().filter(|_| self.steps.is_empty())
+            && let Err(refusal) = check_founders(&health.peers, &without)
+        {
+            self.add(
+                Action::Wait,
+                None,
+                format!("Wait until the council can be formed again: {refusal}."),
+            );
+        }
         self.add(
-            Action::Refound {
-                without: absent.iter().map(|other| other.name.clone()).collect(),
-            },
+            Action::Refound { without },
             Some(Decision::BreakGlass),
             "Form the council again, from the restored sites.".to_owned(),
         );

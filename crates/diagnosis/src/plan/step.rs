@@ -63,7 +63,7 @@ pub enum Action {
     Unfence,
     /// Declares regions lost.
     FailOver {
-        /// Every member that is down.
+        /// The region, and every other member that is down.
         lost: Vec<String>,
         /// The successor.
         to: String,
@@ -112,6 +112,8 @@ pub enum Decision {
     Disputes,
     /// Whether to fail back, although that erases the material that was imported at the successor.
     ImportedMaterial,
+    /// Whether to fail over from a site that refuses changes, although that stops the keys that work only there.
+    StillServing,
 }
 
 impl Decision {
@@ -123,6 +125,7 @@ impl Decision {
             Self::Revocations => "--apply-revocations",
             Self::Disputes => "--keep-disputed",
             Self::ImportedMaterial => "--move-imported-material",
+            Self::StillServing => "--although-it-answers",
         }
     }
 }

@@ -51,7 +51,10 @@ fn awaiting_failback(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
         summary += &format!(": {}", describe_automatic_step(site, step));
     }
     let problem = Problem::warning(ProblemKind::FailoverPaused, region, summary + ".")
-        .effect(EFFECT)
+        .effect(format!(
+            "If {} is lost now, no key can be created or changed for it until you run `kmsctl recover`.",
+            link.from.name
+        ))
         .recover("fail back now", topology, link.from);
     Some(problem)
 }

@@ -7,8 +7,9 @@ use super::seals::is_sealed;
 use crate::answers::{describe_automatic_step, stand_in};
 use crate::plan::automatic::reported_step;
 use crate::plan::{Obstacle, failover};
+use crate::standing::LinkState;
 use crate::text::{duration, list};
-use crate::topology::{Link, LinkState, Region, Topology};
+use crate::topology::{Link, Region, Topology};
 use crate::{Problem, ProblemKind, Reachability};
 
 const WITNESS_EFFECT: &str =
@@ -21,8 +22,9 @@ pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem
         region.reachability(),
         Reachability::Reachable | Reachability::Unreachable
     );
-    let is_presumed_up =
-        (topology.is_up(region) && !lacks_quorum(region)) || region.reachability() == Reachability::Denied;
+    let is_down_unseen = region.nodes.is_empty() && topology.is_down(region);
+    let is_presumed_up = (topology.is_up(region) && !lacks_quorum(region) && !is_down_unseen)
+        || region.reachability() == Reachability::Denied;
     let has_sealed_node = region.nodes.iter().any(|node| is_sealed(node));
 
     if topology.is_failed_over(region) {
@@ -112,7 +114,7 @@ fn failed_over(topology: &Topology<'_>, region: &Region<'_>) -> Problem {
     let (state, advice) = if topology.is_up(region) {
         (
             "It is running again, but has not caught up with its peers yet.",
-            "It catches up automatically once it reaches them.",
+            "It returns automatically once it reaches them, and has worked without a break for a while.",
         )
     } else {
         (
@@ -254,13 +256,18 @@ fn not_bootstrapped(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<
 fn region_unreachable(topology: &Topology<'_>, region: &Region<'_>, links: &[Link<'_, '_>]) -> Problem {
     let name = &region.name;
     let silence_ms = links.iter().filter_map(|link| link.peer.last_heard_ms).min();
-    let summary = match silence_ms {
-        Some(ms) => format!(
+    let reached = links.iter().filter(|link| link.state == LinkState::Up);
+    let outage = reached.filter_map(|link| link.peer.outage.as_ref()).next();
+    let summary = match (outage, silence_ms) {
+        (Some(outage), _) => {
+            format!("{name} is unreachable from this machine, and serves no call: {outage}.")
+        }
+        (None, Some(ms)) => format!(
             "{name} has been unreachable for {}.{}",
             duration(ms / 1_000),
             dependents(links)
         ),
-        None => format!(
+        (None, None) => format!(
             "{name} is unreachable from this machine{}.",
             first_failure(region)
         ),
@@ -353,6 +360,10 @@ fn explain_obstacle(
                 names(unchecked),
                 region.name
             ),
+        ),
+        Obstacle::MissingVote(successor, reason) => (
+            successor,
+            format!("It cannot fail over while {reason}. Repair that, or start its nodes."),
         ),
         Obstacle::MayBeRestarting(successor) => (
             successor,

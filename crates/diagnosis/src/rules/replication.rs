@@ -1,7 +1,8 @@
 //! Problems between regions that are up: replication lag, a missing council, and clocks that disagree.
 
+use crate::standing::LinkState;
 use crate::text::{duration, list, offset};
-use crate::topology::{LinkState, Region, Topology};
+use crate::topology::{Region, Topology};
 use crate::{Problem, ProblemKind};
 
 /// Replication normally takes milliseconds, but nodes can overstate the lag by 10 seconds.
@@ -9,6 +10,9 @@ const LAG_MAX_MS: u64 = 45_000;
 
 /// The offset is measured with one heartbeat, so it includes the network's latency.
 const REGION_CLOCK_OFFSET_MAX_MS: u64 = 5_000;
+
+/// A node rejects the signature of an AWS client whose clock differs by more than this.
+const SIGNATURE_OFFSET_MAX_MS: u64 = 300_000;
 
 pub(super) fn check(topology: &Topology<'_>, region: &Region<'_>) -> Vec<Problem> {
     if !region.has_quorum() || region.is_fenced() {
@@ -118,7 +122,29 @@ fn skew_ms(from: &Region<'_>, to: &Region<'_>) -> Option<i64> {
         .filter(|ms| ms.unsigned_abs() > REGION_CLOCK_OFFSET_MAX_MS)
 }
 
-/// Both regions of a pair measure the skew. It is reported for the one that disagrees with more regions.
+/// Whether a site rejects the signatures of AWS clients. Another region must contradict its clocks, and so must the
+/// observer, who stands for the clients.
+pub(crate) fn has_wrong_clock(topology: &Topology<'_>, region: &Region<'_>) -> bool {
+    let is_far = |ms: i64| ms.unsigned_abs() > SIGNATURE_OFFSET_MAX_MS;
+    let own_ms = region.best_node().and_then(|node| {
+        let log_time_ms = node.log_time?.seconds.saturating_mul(1_000);
+        log_time_ms.checked_sub(node.health.as_ref()?.log_time_offset_ms?)
+    });
+
+    let now_ms = topology.observations.now_s.saturating_mul(1_000);
+    let is_contradicted = |other: &&Region<'_>| {
+        let mut offsets = [skew_ms(region, other), skew_ms(other, region)]
+            .into_iter()
+            .flatten();
+        offsets.any(is_far)
+    };
+    !topology.is_witness(region)
+        && own_ms.is_some_and(|ms| is_far(ms.saturating_sub(now_ms)))
+        && topology.others(region).iter().any(is_contradicted)
+}
+
+/// Both regions of a pair measure the skew. It is reported for a site that rejects its clients, and otherwise for the
+/// region that disagrees with more regions.
 fn region_clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Problem> {
     let disagreements = |region: &Region<'_>| {
         let others = topology.others(region);
@@ -127,15 +153,21 @@ fn region_clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
             .filter(|other| skew_ms(region, other).is_some())
             .count()
     };
-    let own_rank = (disagreements(region), &region.name);
+    let rank = |region: &Region<'_>| {
+        (
+            has_wrong_clock(topology, region),
+            disagreements(region),
+            region.name.clone(),
+        )
+    };
     let skews: Vec<String> = topology
         .others(region)
         .into_iter()
-        .filter(|other| (disagreements(other), &other.name) < own_rank)
+        .filter(|other| rank(other) < rank(region))
         .filter_map(|other| {
             Some(format!(
                 "{} {}",
-                offset(skew_ms(region, other)?.saturating_neg()),
+                offset(skew_ms(other, region).or_else(|| Some(skew_ms(region, other)?.saturating_neg()))?),
                 other.name
             ))
         })
@@ -143,6 +175,7 @@ fn region_clock_skew(topology: &Topology<'_>, region: &Region<'_>) -> Option<Pro
     let summary =
         (!skews.is_empty()).then(|| format!("The clocks of {} are {}.", region.name, list(&skews)))?;
     let problem = Problem::warning(ProblemKind::RegionClockSkew, region, summary)
+        .failing_if(has_wrong_clock(topology, region))
         .effect(
             "Deletions and rotations happen at the wrong time. A region that is more than 5 minutes off \
              rejects the signatures of AWS clients.",

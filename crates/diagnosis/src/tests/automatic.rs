@@ -49,10 +49,10 @@ fn verdict(world: &World) -> Option<Result<Wait, String>> {
     Some(candidates.find(|candidate| candidate.region == US)?.wait)
 }
 
-fn waits(unblocked_s: u64, silence_s: u64) -> Result<Wait, String> {
+fn waits(unblocked_s: u64, is_ready: bool) -> Result<Wait, String> {
     Ok(Wait {
         unblocked: Duration::from_secs(unblocked_s),
-        silence: Duration::from_secs(silence_s),
+        is_ready,
     })
 }
 
@@ -65,18 +65,23 @@ fn answer(world: &World) -> String {
 }
 
 #[test]
-fn failover_waits_for_the_shortest_silence() {
+fn failover_is_ready_once_the_site_is_down_for_every_member() {
     let mut world = automatic();
     assert_eq!(verdict(&world), None);
     world.kill(US);
-    assert_eq!(verdict(&world), Some(waits(300, 50)));
+    world.silence(AP, US, 3_000);
+    assert_eq!(verdict(&world), Some(waits(300, false)));
     world.silence(AP, US, 20_000);
-    assert_eq!(verdict(&world), Some(waits(300, 280)));
+    assert_eq!(verdict(&world), Some(waits(300, true)));
+
+    // A site that has returned, and stops again before its failback, fails over again.
+    world.view(EU, US, |peer| peer.awaits_automatic_failback = true);
+    assert_eq!(verdict(&world), Some(waits(300, true)));
 
     // The check of any one node counts.
     let follower = world.nodes(EU).last().unwrap().health.as_mut().unwrap();
     follower.peers.last_mut().unwrap().balancer_reached_ms = Some(10_000);
-    assert_eq!(verdict(&world), Some(waits(300, 290)));
+    assert_eq!(verdict(&world), Some(waits(300, false)));
 
     settings(&mut world, EU, |settings| settings.after_s = None);
     assert_eq!(verdict(&world), None);
@@ -87,8 +92,8 @@ fn each_condition_blocks_a_failover() {
     let cases: [(Change, &str); 10] = [
         (|world| world.silence(AP, US, 900), "responded only a moment ago"),
         (
-            |world| world.view(EU, US, |peer| peer.automatic_failover_age_s = Some(899)),
-            "failed over only 14 minutes ago",
+            |world| world.view(EU, AP, |peer| peer.write_problem = Some("it is full".to_owned())),
+            "ap-southeast-1 cannot write",
         ),
         (
             |world| {
@@ -121,8 +126,8 @@ fn each_condition_blocks_a_failover() {
             "a load balancer still uses",
         ),
         (
-            |world| world.view(EU, US, |peer| peer.awaits_automatic_failback = true),
-            "has not failed back",
+            |world| settings(world, EU, |settings| settings.awaits_failback = true),
+            "eu-west-1 has not failed back",
         ),
     ];
 
@@ -161,14 +166,14 @@ fn only_the_partner_of_three_sites_takes_over() {
     world.kill(US);
 
     assert_eq!(verdict(&world), None);
-    assert_eq!(automatic_steps(&world.0, AP)[0].wait, waits(300, 50));
+    assert_eq!(automatic_steps(&world.0, AP)[0].wait, waits(300, true));
 }
 
 #[test]
 fn failback_follows_only_an_automatic_failover_and_waits_longer_each_time() {
     assert_eq!(verdict(&returned(0)), None);
     for (failovers, wait_s) in [(1, 900), (2, 1_800), (3, 3_600), (u32::MAX, 900 << 10)] {
-        assert_eq!(verdict(&returned(failovers)), Some(waits(wait_s, 0)));
+        assert_eq!(verdict(&returned(failovers)), Some(waits(wait_s, true)));
     }
 }
 

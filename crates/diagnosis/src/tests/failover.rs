@@ -52,6 +52,23 @@ fn no_failover_while_any_peer_reaches_the_region() {
 }
 
 #[test]
+fn region_that_answers_only_heartbeats_is_failed_over() {
+    let mut world = World::healthy();
+    world.disconnect(US);
+    for from in [EU, AP] {
+        world.view(from, US, |peer| peer.outage = Some("its disk hangs".to_owned()));
+    }
+
+    let report = world.expect(&[(Kind::RegionUnreachable, Failing, US)]);
+    assert!(
+        report.problems[0]
+            .summary
+            .ends_with("serves no call: its disk hangs.")
+    );
+    assert!(matches!(report.plan[0].action, Action::FailOver { .. }));
+}
+
+#[test]
 fn no_failover_while_a_follower_reaches_the_region() {
     let mut world = World::healthy();
     world.kill(US);

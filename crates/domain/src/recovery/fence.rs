@@ -137,8 +137,8 @@ impl State {
         region.restored_copy.filter(|_| !has_other_cause)
     }
 
-    /// The resolution that replaced this `incarnation` of `region` in the council. `None` if that incarnation
-    /// is the current member, or never was one.
+    /// The resolution after which this `incarnation` of `region` can never follow the council again: the one that
+    /// replaced it, or that re-formed the council without it. `None` if there is none, or if it never was a member.
     pub fn replaced_by(&self, region: &RegionName, incarnation: &[u8]) -> Option<&Resolution> {
         let incarnation_in =
             |resolution: &Resolution| resolution.motion.member(region).map(|member| member.incarnation);
@@ -146,7 +146,18 @@ impl State {
             .newest_resolution()
             .and_then(|newest| incarnation_in(newest))?;
         if present.0 == incarnation {
-            return None;
+            let mut losses = self
+                .loss(region)?
+                .resolutions
+                .iter()
+                .filter_map(|number| self.resolution(*number));
+            let leaves_out = |resolution: &&Arc<Resolution>| {
+                let motion = &resolution.motion;
+                motion.reforms_council()
+                    && motion.leaves_out(region)
+                    && incarnation_in(resolution) == Some(present)
+            };
+            return losses.find(leaves_out).map(AsRef::as_ref);
         }
 
         let mut resolutions = self.resolutions.values();

@@ -192,6 +192,27 @@ impl State {
 
 /// The successor's side.
 impl State {
+    /// Whether this region was declared lost, and has keys or accounts that it has not merged with its successor's yet.
+    pub fn has_unmerged_changes(&self) -> bool {
+        let Some(own) = self
+            .region()
+            .map(|own| &own.name)
+            .filter(|own| self.loss(own).is_some())
+        else {
+            return false;
+        };
+        let is_unmerged =
+            |account: &Arc<Account>| account.home == *own && self.has_lost_home(own, account.revision);
+        self.has_unmerged_keys(own) || self.accounts().any(is_unmerged)
+    }
+
+    /// Whether another site manages protected keys or accounts that a failback would return to this region.
+    pub fn awaits_failback(&self) -> bool {
+        self.region().is_some_and(|own| {
+            self.has_keys_at_successor(&own.name) || self.accounts_from(&own.name).next().is_some()
+        })
+    }
+
     /// The resolutions that give this region accounts which it has yet to take.
     pub fn failbacks_to_complete(&self) -> impl Iterator<Item = &Arc<Resolution>> {
         let own = self.region().map(|own| &own.name);

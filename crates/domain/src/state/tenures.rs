@@ -137,6 +137,21 @@ impl State {
         })
     }
 
+    /// Whether this site's own protected keys include one whose primary role has ended here, and that has yet to follow its
+    /// successor.
+    pub(super) fn has_unmerged_keys(&self, own: &RegionName) -> bool {
+        self.count_of_tenures(|tenure| {
+            tenure.owner.as_ref() == Some(own)
+                && tenure.epoch.region == *own
+                && self.ended_by(&tenure.epoch).is_some()
+        }) > 0
+    }
+
+    /// Whether another site is the primary of one of this site's own protected keys.
+    pub(super) fn has_keys_at_successor(&self, own: &RegionName) -> bool {
+        self.count_of_tenures(|tenure| tenure.owner.as_ref() == Some(own) && tenure.epoch.region != *own) > 0
+    }
+
     /// Whether `region` is the primary of a copy here that is not an orphan.
     pub(super) fn follows_primary_in(&self, region: &RegionName) -> bool {
         self.count_of_tenures(|tenure| tenure.epoch.region == *region && !tenure.is_orphaned(self)) > 0

@@ -8,7 +8,7 @@ use serde::Deserialize;
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Failover {
-    /// How long another site must be silent, in seconds.
+    /// How long another site must be down, in seconds.
     pub automatic_after_s: u32,
 }
 

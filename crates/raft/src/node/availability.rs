@@ -102,6 +102,10 @@ pub(super) async fn probe_reads(core: Arc<Core>) {
 }
 
 impl Core {
+    fn hung_disk(&self) -> Option<String> {
+        self.disks.iter().find_map(|disk| disk.problem())
+    }
+
     fn read_failure_cause(&self) -> String {
         if let Some(exclusion) = self.exclusion() {
             return exclusion.to_string();
@@ -137,12 +141,23 @@ impl Node {
     /// its region is below the floor. Callers should then use another node instead of waiting. Performs no I/O.
     pub fn outage(&self) -> Option<String> {
         let core = &self.inner.core;
-        let hung_disk = core.disks.iter().find_map(|disk| disk.problem());
-        hung_disk
-            .or_else(|| core.why_below_floor())
-            .or_else(|| match &*core.read_monitor.health.borrow() {
+        core.hung_disk().or_else(|| core.why_below_floor()).or_else(|| {
+            match &*core.read_monitor.health.borrow() {
                 ReadHealth::Failing(reason) => Some(reason.clone()),
                 ReadHealth::Starting | ReadHealth::Working => None,
+            }
+        })
+    }
+
+    /// Returns the reason if this node commits no change, or only revocations. Performs no I/O.
+    pub fn write_problem(&self) -> Option<String> {
+        let core = &self.inner.core;
+        core.hung_disk()
+            .or_else(|| core.full_disk().map(|_| "its data disk is full".to_owned()))
+            .or_else(|| {
+                self.log_stalls()
+                    .commits
+                    .map(|_| "its log makes no progress".to_owned())
             })
     }
 }

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use super::connection::Connections;
+use super::fitness::{Faults, Fitness};
 use super::kmip_search::record_coverage;
 use super::peer_levels::{level_in, send_heartbeat, too_old};
 use super::{Shared, disables, partners};
@@ -49,6 +50,10 @@ pub struct PeerHeartbeat {
     pub feature_level: Option<u32>,
     /// The last valid response. `None` if there was none.
     pub response: Option<HeartbeatResponse>,
+    /// The faults that the region's nodes have kept reporting. A response that is rejected counts as an outage.
+    pub faults: Faults,
+    /// How long every heartbeat has succeeded, and shown no fault. `None` unless the last one did.
+    pub works_for: Option<Duration>,
 }
 
 impl PeerHeartbeat {
@@ -104,6 +109,7 @@ struct Contact {
     is_too_old: bool,
     feature_level: Option<u32>,
     response: Option<HeartbeatResponse>,
+    fitness: Fitness,
     /// Whether the region has been logged as unreachable.
     silent: bool,
     /// The region's incarnation, if its last response showed a rollback.
@@ -142,6 +148,8 @@ impl Heartbeats {
             is_too_old: known.is_too_old,
             feature_level: known.feature_level,
             response: known.response,
+            faults: known.fitness.lasting_faults(Instant::now()),
+            works_for: known.fitness.works_for(Instant::now()),
         })
     }
 
@@ -228,6 +236,7 @@ impl HeartbeatTask {
             is_too_old: false,
             feature_level: None,
             response: None,
+            fitness: Fitness::default(),
             silent: false,
             rolled_back_incarnation: None,
             client: None,
@@ -260,8 +269,9 @@ impl HeartbeatTask {
             // A follower does not wait for its interval once the peer's members have changed or its endpoint
             // has failed, because forwarded requests go to the endpoint of the last heartbeat.
             let published = state.published_endpoints(&peer.name).cloned();
-            let is_searching =
+            let has_failed =
                 self.connections.current().is_none() && self.known.since.elapsed() < SILENT_AFTER;
+            let is_searching = has_failed || self.known.fitness.has_fault();
             let is_partner = self.shared.partners.contains(&peer.name);
             // This node refuses an old peer's calls until a heartbeat shows the upgrade.
             let awaits_upgrade = self.known.feature_level.is_some_and(is_below_floor);
@@ -321,7 +331,7 @@ impl HeartbeatTask {
             .await;
     }
 
-    /// Sends one heartbeat. After a failure, the next one goes to another of the region's nodes.
+    /// Sends one heartbeat. After a failure or a node's fault, the next one goes to another of the region's nodes.
     async fn send_heartbeat(
         &mut self,
         peer: &PeerRegion,
@@ -335,9 +345,15 @@ impl HeartbeatTask {
             endpoints: signed_own(&self.shared.region.state(), self.shared.key_ring.as_ref()),
             ..self.disables.request(&self.shared.region.state(), &peer.name)
         };
+
+        // Until now, forwarded requests could still use the node that has the fault.
+        if self.known.fitness.has_fault() {
+            self.connections.discard();
+        }
         let client = self.connections.connect(peer, &self.shared)?.client.clone();
         let response = send_heartbeat(peer, client, request, self.shared.limits.heartbeat_timeout).await;
-        match response {
+        match &response {
+            Ok(response) if response.outage.is_some() || response.write_problem.is_some() => {}
             Ok(_) => self.connections.succeeded(),
             Err(_) => self.connections.discard(),
         }
@@ -361,6 +377,7 @@ impl HeartbeatTask {
         if previous_incarnation.is_some_and(|previous| previous != peer.incarnation) {
             self.known.since = Instant::now();
             self.known.last_response_at = None;
+            self.known.fitness = Fitness::default();
         }
 
         match response {
@@ -416,6 +433,12 @@ impl HeartbeatTask {
             self.known.response = Some(decode_response(response, now));
         }
 
+        // A region on old disks, or with another incarnation, does not serve as the one that is paired.
+        let outage = self.known.problem.as_deref().or(response.outage.as_deref());
+        self.known
+            .fitness
+            .record_response(outage, response.write_problem.as_deref(), Instant::now());
+
         if let Some(witness) = &self.shared.witness
             && !response.trail_heads.is_empty()
         {
@@ -441,6 +464,9 @@ impl HeartbeatTask {
                 .map(|error| error.to_string());
             self.known.is_too_old = self.known.problem.is_some();
         }
+        if self.known.is_too_old {
+            self.known.fitness.record_silence();
+        }
         if self.known.is_too_old && !was_too_old {
             let problem = self.known.problem.as_deref();
             tracing::warn!(peer = %self.region, problem, "replication waits for the peer region's upgrade");
@@ -459,6 +485,7 @@ impl HeartbeatTask {
             tracing::warn!(peer = %self.region, %error, "the peer region is unreachable");
         }
         self.known.problem = Some(error.to_string());
+        self.known.fitness.record_silence();
         self.known.is_too_old = false;
     }
 }

@@ -93,6 +93,12 @@ impl Shared {
             .is_some_and(|last| last.problem.is_none())
     }
 
+    /// Whether a peer is worth exchanging revocations with. A lost one is while it responds, because it serves the callers
+    /// that reach it.
+    pub(super) fn may_answer(&self, peer: &RegionName) -> bool {
+        self.may_reach(peer) || self.responds(peer)
+    }
+
     /// See [`Handle::may_reach`].
     pub(super) fn may_reach(&self, peer: &RegionName) -> bool {
         let is_out_of_reach = self.heartbeats.of(peer).is_some_and(|last| {
@@ -202,8 +208,9 @@ impl Handle {
     /// The partners that are worth waiting for. One whose changes had to be left with other members is not.
     fn reachable_partners<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a RegionName> {
         let peers = state.peers().map(|peer| &peer.name);
-        peers
-            .filter(|peer| self.is_partner(peer) && self.may_reach(peer) && !state.has_left_changes_for(peer))
+        peers.filter(|peer| {
+            self.is_partner(peer) && self.shared.may_answer(peer) && !state.has_left_changes_for(peer)
+        })
     }
 
     fn awaited_records(&self, state: &State, key: Option<KeyName>) -> Vec<(RegionName, RecordId)> {

@@ -29,7 +29,7 @@ impl Handle {
         peer: &PeerRegion,
         known: &mut BTreeSet<[u8; 32]>,
     ) -> Option<Vec<Vec<u8>>> {
-        if !self.may_reach(&peer.name) {
+        if !self.shared.may_answer(&peer.name) {
             return None;
         }
 

@@ -98,7 +98,14 @@ impl Receiver {
     fn describe_region(&self, caller: &Caller, region: &Region, position: LogPosition) -> pb::GreetResponse {
         let Caller { state, peer, .. } = caller;
         let exchange = state.exchange(&peer.name).filter(|_| state.exchanges_parcels());
+        let faults = self
+            .status
+            .as_ref()
+            .map(|status| status.faults())
+            .unwrap_or_default();
         pb::GreetResponse {
+            outage: faults.outage,
+            write_problem: faults.write_problem,
             responder: Some(pb::RegionIncarnation {
                 region: region.name.to_string(),
                 incarnation: region.incarnation.0.to_vec(),

@@ -10,7 +10,6 @@ use kms_domain::limits::KEYS_PER_SETTLEMENT_MAX;
 use kms_domain::model::command::{SettleLoss, TakeHomes};
 use kms_domain::model::identity::IdentityId;
 use kms_domain::model::key::KeyName;
-use kms_domain::model::recovery::Loss;
 use kms_domain::state::ClaimStatus;
 use kms_domain::vocabulary::RegionName;
 use kms_domain::{Command, State};
@@ -18,8 +17,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::fence::lift_fence;
+use super::returns::record_returns;
 use crate::driver::council::propose;
-use crate::driver::{HeartbeatResponse, Shared, idle_scan_interval};
+use crate::driver::{Shared, idle_scan_interval};
 
 /// How often the leader checks for failover work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -357,34 +357,4 @@ async fn propose_all(shared: &Shared, commands: Vec<Command>) -> bool {
         }
     }
     true
-}
-
-/// Records the return of each lost region whose heartbeat shows that it has adopted the resolution that
-/// declared it lost. From then on it no longer acts as a primary for its former keys.
-async fn record_returns(shared: &Shared, state: &State) {
-    let is_awaited =
-        |loss: &&Arc<Loss>| loss.is_lost && state.is_member(&loss.region) && !state.is_retiring(&loss.region);
-    for loss in state.losses().filter(is_awaited) {
-        let heartbeat = shared.heartbeats.of(&loss.region);
-        let response = heartbeat.filter(|heartbeat| heartbeat.problem.is_none());
-        let response = response.and_then(|heartbeat| heartbeat.response);
-
-        let newest = loss.resolutions.last().copied().unwrap_or(u64::MAX);
-        let own = state.newest_resolution().map_or(0, |newest| newest.number);
-        let has_returned = |response: HeartbeatResponse| {
-            (newest..=own).contains(&response.newest_resolution) && !response.disagrees(state)
-        };
-        if !response.is_some_and(has_returned) {
-            continue;
-        }
-
-        let deadline = Instant::now() + shared.limits.region_timeout;
-        let command = Command::NoteReturn(loss.region.clone());
-        match propose(shared, command, deadline).await {
-            Ok(_) => tracing::info!(peer = %loss.region, "a lost region has returned"),
-            Err(error) => {
-                tracing::debug!(peer = %loss.region, %error, "failed to record a lost region's return")
-            }
-        }
-    }
 }

@@ -57,7 +57,8 @@ pub(super) async fn follow(running: Arc<Running>, mut clock_problem: watch::Rece
         readiness.set_outdated(
             view.state.check_fence().is_err() || replication.superseded_by(&view.state).is_some(),
         );
-        readiness.set(evaluate(conditions, &view.state, root_key_check));
+        readiness.set_outage(fault(&conditions, &view.state, &root_key_check));
+        readiness.set(evaluate(conditions, &view.state, &root_key_check));
 
         // After the root key is verified, only the fence depends on the view, and polling notices that.
         let changed = tokio::select! {
@@ -109,27 +110,8 @@ struct Conditions {
 
 /// Decides the readiness status. `root_key_check` is the result of unwrapping the region's wrapping key with
 /// this node's root key.
-fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), String>) -> ReadinessStatus {
-    // Report an exclusion first: it is the cause of every other unmet condition.
-    if !conditions.reads_succeed
-        && let Some(why) = conditions.exclusion
-    {
-        return ReadinessStatus::NotServing(why);
-    }
-    if let Some(listener) = conditions.expired_listener {
-        return ReadinessStatus::NotServing(format!("this node's {listener} certificate has expired"));
-    }
-    if state.region().is_none() {
-        return not_serving(
-            "the region has not been bootstrapped, or this node has not received its state yet",
-        );
-    }
-    if let Err(reason) = root_key_check {
-        return ReadinessStatus::NotServing(format!(
-            "this node's root key cannot decrypt the region's wrapping key: {reason}"
-        ));
-    }
-    if let Some(reason) = conditions.audit_problem.or(conditions.outage) {
+fn evaluate(conditions: Conditions, state: &State, root_key_check: &Result<(), String>) -> ReadinessStatus {
+    if let Some(reason) = fault(&conditions, state, root_key_check) {
         return ReadinessStatus::NotServing(reason);
     }
     if !conditions.reads_succeed {
@@ -143,6 +125,31 @@ fn evaluate(conditions: Conditions, state: &State, root_key_check: Result<(), St
     conditions
         .clock_problem
         .map_or(ReadinessStatus::Serving, ReadinessStatus::NotServing)
+}
+
+/// Returns a reason not to serve that, unlike the waits after a start, does not end by itself.
+fn fault(conditions: &Conditions, state: &State, root_key_check: &Result<(), String>) -> Option<String> {
+    // Report an exclusion first: it is the cause of every other unmet condition.
+    if !conditions.reads_succeed && conditions.exclusion.is_some() {
+        return conditions.exclusion.clone();
+    }
+    if let Some(listener) = conditions.expired_listener {
+        return Some(format!("this node's {listener} certificate has expired"));
+    }
+    if state.region().is_none() {
+        return Some(
+            "the region has not been bootstrapped, or this node has not received its state yet".to_owned(),
+        );
+    }
+    if let Err(reason) = root_key_check {
+        return Some(format!(
+            "this node's root key cannot decrypt the region's wrapping key: {reason}"
+        ));
+    }
+    conditions
+        .audit_problem
+        .clone()
+        .or_else(|| conditions.outage.clone())
 }
 
 #[cfg(test)]
@@ -173,7 +180,7 @@ mod tests {
     #[test]
     fn node_serves_with_region_root_key_and_reads() {
         assert_eq!(
-            evaluate(conditions(true), &bootstrapped_state(), Ok(())),
+            evaluate(conditions(true), &bootstrapped_state(), &Ok(())),
             ReadinessStatus::Serving
         );
     }
@@ -181,21 +188,24 @@ mod tests {
     #[test]
     fn reason_names_the_unmet_condition() {
         let founded = bootstrapped_state();
-        let no_region = evaluate(conditions(true), &State::default(), Ok(()));
+        let no_region = evaluate(conditions(true), &State::default(), &Ok(()));
         assert!(reason(no_region).contains("bootstrapped"));
-        let other_root_key = evaluate(conditions(true), &founded, Err("it does not open".to_owned()));
+        let other_root_key = evaluate(conditions(true), &founded, &Err("it does not open".to_owned()));
         assert!(reason(other_root_key).contains("root key"));
-        assert!(reason(evaluate(conditions(false), &founded, Ok(()))).contains("replaying"));
+        assert!(reason(evaluate(conditions(false), &founded, &Ok(()))).contains("replaying"));
         let hung_disk = Conditions {
             outage: Some("the disk hangs".to_owned()),
             ..conditions(true)
         };
-        assert_eq!(reason(evaluate(hung_disk, &founded, Ok(()))), "the disk hangs");
+        assert_eq!(reason(evaluate(hung_disk, &founded, &Ok(()))), "the disk hangs");
         let audit_problem = Conditions {
             audit_problem: Some("no space left".to_owned()),
             ..conditions(true)
         };
-        assert_eq!(reason(evaluate(audit_problem, &founded, Ok(()))), "no space left");
+        assert_eq!(
+            reason(evaluate(audit_problem, &founded, &Ok(()))),
+            "no space left"
+        );
     }
 
     #[test]
@@ -205,7 +215,7 @@ mod tests {
                 exclusion: Some("it was removed".to_owned()),
                 ..conditions(false)
             };
-            assert_eq!(reason(evaluate(excluded, &state, Ok(()))), "it was removed");
+            assert_eq!(reason(evaluate(excluded, &state, &Ok(()))), "it was removed");
         }
         // One member's rejection does not stop a node that is in contact with its leader.
         let connected = Conditions {
@@ -213,7 +223,7 @@ mod tests {
             ..conditions(true)
         };
         assert_eq!(
-            evaluate(connected, &bootstrapped_state(), Ok(())),
+            evaluate(connected, &bootstrapped_state(), &Ok(())),
             ReadinessStatus::Serving
         );
     }

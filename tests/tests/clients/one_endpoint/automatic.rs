@@ -20,6 +20,9 @@ const DELAY_S: u64 = 5;
 /// A delay that a restart never reaches, even on a slow machine.
 const LONGER_DELAY_S: u64 = 20;
 
+/// A return that lasts this long starts the countdown again.
+const RETURN_S: u64 = 10;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_site_fails_over_and_back_without_a_command() -> anyhow::Result<()> {
     isolated_with_tools(async || Box::pin(lose_site(1, DELAY_S, Duration::ZERO)).await).await
@@ -141,6 +144,7 @@ async fn short_outages_clock_jumps_and_a_total_partition_cause_no_failover() -> 
             scene.passes_no_resolution(LONGER_DELAY_S / 3).await?;
             scene.site.start_nodes()?;
             scene.answers("automatic after").await?;
+            scene.passes_no_resolution(RETURN_S).await?;
         }
         scene.passes_no_resolution(LONGER_DELAY_S).await?;
 

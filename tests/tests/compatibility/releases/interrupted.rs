@@ -77,6 +77,31 @@ async fn owner_of_release_162629fc_starts_with_only_the_witness() -> anyhow::Res
     Ok(())
 }
 
+/// The successor has changes that the owner lacks, and has yet to review those that only the owner has.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier"]
+async fn owner_of_release_162629fc_does_not_take_over_from_its_successor() -> anyhow::Result<()> {
+    let stored = copy("failover", "[failover]\nautomatic_after_s = 5").await?;
+    stored.start(&[EAST, WITNESS]).await?;
+
+    let owner = NodeName::new(EAST, 1);
+    until("the owner to block the failover", SETTLED * 2, || async {
+        let health = stored.cluster.status(&owner).await?.health.context("no health")?;
+        let steps = health.automatic_failover.context("no setting")?.steps;
+        let is_blocked = steps
+            .iter()
+            .any(|step| step.obstacle().contains("us-east-1 has not failed back"));
+        ensure!(
+            is_blocked && health.peers.iter().all(|peer| !peer.lost),
+            "{steps:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    stored.cluster.passed();
+    Ok(())
+}
+
 /// Creates the cluster with the release's settings, and adds `sections` to those of its sites.
 async fn copy(moment: &str, sections: &str) -> anyhow::Result<Disaster> {
     let stored = Disaster::copy(&format!("162629fc/{moment}"), STOPPED_AT).await?;
@@ -237,7 +262,10 @@ impl Disaster {
         // The plan cannot show the end: one multi-Region key stays in it, because its copy in us-east-1 is disabled.
         until("the failback", FAILED_BACK, || async {
             let status = cluster.kmsctl(&["status"])?;
-            ensure!(!status.contains("failover_paused"), "{status}");
+            ensure!(
+                !status.contains("failover_paused") && !status.contains("failed_over"),
+                "{status}"
+            );
             Ok(())
         })
         .await?;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{members_after, names};
 use crate::call::AdminCall;
 use crate::council::{own_name, refuse};
+use kms_diagnosis::LossProposal;
 use kms_domain::State;
 use kms_domain::model::council::CouncilMember;
 use kms_domain::recovery::FenceReason;
@@ -46,10 +47,10 @@ impl AdminCall {
         planner.check_own_region()?;
         planner.check_named_regions()?;
         planner.check_request_is_current()?;
-        planner.check_survivors_can_take_part()?;
+        planner.check_votes()?;
         planner.check_retirement()?;
 
-        let lost = planner.lost_regions()?;
+        let lost = planner.lost_regions();
         let order = planner.order_of_succession(&lost, first)?;
         planner.check_successor_has_responded(&lost, &order)?;
 
@@ -135,8 +136,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Fails if a resolution has passed since the operator saw the plan, or if a named region is unexpectedly
-    /// reachable.
+    /// Fails if a resolution has passed since the operator saw the plan.
     fn check_request_is_current(&self) -> Result<(), CouncilError> {
         let Self { state, request, .. } = *self;
         let newest = state.newest_resolution().map_or(0, |newest| newest.number);
@@ -145,31 +145,26 @@ impl Planner<'_> {
                 "resolution {newest} has passed since the plan was shown: run the command again"
             ));
         }
-
-        let may_be_reachable = request.although_it_answers || request.readmits;
-        if let Some(region) = self.named.iter().find(|region| self.call.is_running(region))
-            && !may_be_reachable
-        {
-            return refuse(match self.call.too_old(region) {
-                Some(too_old) => format!("{too_old}. To declare it lost anyway, pass --although-it-answers"),
-                None => format!(
-                    "{region} is reachable: move its keys with `kmsctl promote`, or pass --although-it-answers"
-                ),
-            });
-        }
         Ok(())
     }
 
-    /// Fails if a member that would survive is too old. It could neither vote nor yield its copies, and would otherwise
-    /// be reported as unreachable, with the advice to declare it lost.
-    fn check_survivors_can_take_part(&self) -> Result<(), CouncilError> {
-        // Break-glass leaves no other survivor.
-        if self.request.break_glass.is_some() {
-            return Ok(());
-        }
-        self.remaining_members()
-            .find_map(|region| self.call.too_old(region))
-            .map_or(Ok(()), refuse)
+    /// Fails if a named region unexpectedly works, if the others cannot decide, or if they need no break-glass to.
+    fn check_votes(&self) -> Result<(), CouncilError> {
+        let Self {
+            call, state, request, ..
+        } = *self;
+        let named = Vec::from_iter(self.named.iter().map(ToString::to_string));
+        let lost = self.lost_regions();
+
+        let proposal = LossProposal {
+            named: &named,
+            members: self.members.len(),
+            although_it_answers: request.although_it_answers || request.readmits,
+            breaks_glass: request.break_glass.is_some(),
+            has_split_brain: call.unsettled(state).iter().any(|region| named.contains(region)),
+            retires_one_of_two: self.members.len() == 2 && lost.iter().all(|region| self.retires(region)),
+        };
+        proposal.check(&call.peer_contacts(state)).or_else(refuse)
     }
 
     /// The other members that are neither lost nor named in the request.
@@ -213,62 +208,13 @@ impl Planner<'_> {
     }
 
     /// Returns the regions that the resolution declares lost. With break-glass, those are all but this one.
-    /// Without it, a majority must be left.
-    fn lost_regions(&self) -> Result<BTreeSet<&RegionName>, CouncilError> {
-        let Self { state, members, .. } = *self;
+    fn lost_regions(&self) -> BTreeSet<&RegionName> {
         // A resolution lists all lost regions, including those that were lost earlier and have not returned.
-        let already_lost = members.iter().map(|member| &member.region);
-        let already_lost = already_lost.filter(|region| state.is_lost(region));
-        let mut lost: BTreeSet<&RegionName> = already_lost.chain(self.named).collect();
-
-        if self.request.break_glass.is_some() {
-            self.check_break_glass_is_needed(&lost)?;
-            lost.extend(self.other_members());
-            return Ok(lost);
-        }
-
-        let up = members
-            .iter()
-            .filter(|member| !lost.contains(&member.region))
-            .count();
-        let is_majority = up * 2 > members.len();
-        let retires_one_of_two = members.len() == 2 && lost.iter().all(|region| self.retires(region));
-        if !is_majority && !retires_one_of_two {
-            return refuse(format!(
-                "only {up} of {} regions would be left, which is not a majority: wait until another region \
-                 is reachable, or see --break-glass",
-                members.len()
-            ));
-        }
-        Ok(lost)
-    }
-
-    fn check_break_glass_is_needed(&self, lost: &BTreeSet<&RegionName>) -> Result<(), CouncilError> {
-        // A majority does not rule out break-glass during a split brain: only a break-glass resolution
-        // overrides conflicting resolutions.
-        let unsettled = self.call.unsettled(self.state);
-        let is_settled = !self
-            .named
-            .iter()
-            .any(|region| unsettled.contains(&region.to_string()));
-
-        // A member that is too old counts. Break-glass would declare it lost although it runs, and once it has been
-        // upgraded, it can vote.
-        let running: Vec<&RegionName> = self
-            .other_members()
-            .filter(|region| !lost.contains(region) && self.call.is_running(region))
-            .collect();
-        let is_majority = (running.len() + 1) * 2 > self.members.len();
-        if is_majority && is_settled {
-            let refusal = "a majority of regions is reachable: omit --break-glass";
-            return refuse(
-                match running.iter().find_map(|region| self.call.too_old(region)) {
-                    Some(too_old) => format!("{refusal}. {too_old}"),
-                    None => refusal.to_owned(),
-                },
-            );
-        }
-        Ok(())
+        let breaks_glass = self.request.break_glass.is_some();
+        let members = self.members.iter().map(|member| &member.region);
+        let lost =
+            members.filter(|region| self.state.is_lost(region) || (breaks_glass && *region != self.own));
+        lost.chain(self.named).collect()
     }
 
     fn other_members(&self) -> impl Iterator<Item = &RegionName> {

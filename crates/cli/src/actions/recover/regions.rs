@@ -65,6 +65,7 @@ impl<O: Operator> Recovery<'_, O> {
             Action::FailOver { lost, to } => {
                 let request = PromoteAfterLossRequest {
                     lost: lost.clone(),
+                    although_it_answers: step.decision == Some(Decision::StillServing),
                     ..Default::default()
                 };
                 self.declare_lost(step, site(to)?, request).await

@@ -133,6 +133,13 @@ impl Operator for Terminal<'_> {
                      at the successor, so those keys stop again if {region} does. Keep your own copy of it."
                 ),
             ),
+            Decision::StillServing => (
+                arguments.although_it_answers,
+                format!(
+                    "{region} refuses changes, but still serves other calls. A failover moves its callers to the successor, \
+                     where keys without a copy do not work. Repairing {region} needs no failover."
+                ),
+            ),
             Decision::Disputes if arguments.keep_disputed.is_some() => return Ok(()),
             Decision::Disputes => {
                 return Err(Failure::Undecided(format!(

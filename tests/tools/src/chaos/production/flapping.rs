@@ -16,9 +16,15 @@ const REVOCATIONS: [Task; 2] = [Task::DisableKey, Task::RevokeGrant];
 /// How many of the newest revocations are tried after each start and stop. The step's claims try all of them.
 const RECENT_REVOCATIONS: usize = 4;
 
-/// The most automatic failovers of one site in `time`, as docs/concepts/failover.md states it.
+/// The most automatic failovers of one site in `time`. Each needs the delay, and all but the first the wait for a return
+/// that docs/concepts/failover.md states.
 fn failovers_max(time: Duration) -> u32 {
-    1 + (time.as_secs() / (3 * FAILOVER_DELAY.as_secs()) + 1).ilog2()
+    let (mut failovers, mut elapsed) = (0, FAILOVER_DELAY);
+    while elapsed <= time {
+        elapsed += FAILOVER_DELAY + Duration::from_secs(10 << failovers.min(5));
+        failovers += 1;
+    }
+    failovers
 }
 
 impl Operator {
