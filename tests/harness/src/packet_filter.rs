@@ -128,7 +128,7 @@ pub fn apply(cluster: &Cluster, nodes: &[NodeName], pattern: &Pattern) -> anyhow
         "{pattern} is not a pattern of {nodes:?}"
     );
     nodes.iter().try_for_each(|node| ensure_marked(cluster, node))?;
-    let routes = pattern.blocked().into_iter().map(|(from, to)| Route {
+    let routes = pattern.blocked().map(|(from, to)| Route {
         from_node: Some(nodes[from].id),
         port: cluster.port(&nodes[to], Endpoint::Raft),
     });

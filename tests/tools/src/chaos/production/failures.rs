@@ -84,8 +84,7 @@ pub async fn run(episode: Episode, keeps_files: bool) -> anyhow::Result<Verdict>
 
 impl Scene {
     async fn play(&mut self) -> anyhow::Result<Vec<Finding>> {
-        let mut load = self.callers.start();
-        Box::pin(self.reach_phase()).await?;
+        let mut load = Box::pin(self.reach_phase()).await?;
 
         self.journal.begin_step("the faults begin");
         let began = Instant::now();
@@ -95,13 +94,16 @@ impl Scene {
             findings.extend(Box::pin(self.operator.recover()).await.err());
         }
 
+        findings.extend(self.check_full_disks().err());
+
         self.journal.begin_step("the faults end");
         self.machines.end_faults().await?;
         if let Err(finding) = Box::pin(self.operator.follow_advice(&self.machines)).await {
             findings.push(finding);
             return Ok(findings);
         }
-        findings.extend(self.operator.check_approvals().err());
+        findings.extend(self.operator.check_approvals(&self.episode).err());
+        findings.extend(self.operator.check_lost_revocations().err());
 
         self.journal.begin_step("status is OK");
         load.shutdown().await;

@@ -3,7 +3,7 @@
 
 mod holders;
 
-pub(super) use holders::{KEPT_ACCESS, KEPT_REVOCATIONS, KEPT_SESSIONS};
+pub(super) use holders::{KEPT_ACCESS, KEPT_SESSIONS};
 
 use super::super::application::{Application, Caller, Message};
 use super::super::installation::balancer_port;
@@ -11,7 +11,8 @@ use super::super::terminal::Terminal;
 use super::episode::{Episode, Member};
 use super::machines::http_port;
 use anyhow::Context;
-use holders::Holder;
+use futures_util::future::join_all;
+use holders::{Holder, KINDS};
 use kms_harness::aws_client::Credentials;
 use kms_harness::calls::SETTLED;
 use kms_harness::cluster::ACCOUNT;
@@ -28,7 +29,7 @@ const ACCOUNTS: [&str; 2] = [ACCOUNT, "444455556666"];
 
 /// Longer than a balancer holds a connection while it looks for a node.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(1_500);
+const PAUSE: Duration = Duration::from_millis(2_500);
 
 /// More large changes than the free space inside a node's files can take.
 const LARGE_CHANGES_MAX: usize = 1_000;
@@ -89,12 +90,17 @@ impl Callers {
     }
 
     /// Starts the work of both sites. Dropping the tasks stops it.
-    pub(super) fn start(self: &Arc<Self>) -> JoinSet<()> {
+    pub(super) async fn start(self: &Arc<Self>) -> JoinSet<()> {
+        // Every kind of access is given, and some is revoked, before any fault.
+        for round in 0..KINDS.len() {
+            drop(join_all(Member::SITES.map(|site| Box::pin(self.work(site, round)))).await);
+        }
+
         let mut tasks = JoinSet::new();
         for site in Member::SITES {
             let callers = Arc::clone(self);
             tasks.spawn(async move {
-                for round in 0..usize::MAX {
+                for round in KINDS.len()..usize::MAX {
                     // Any call may fail during a fault.
                     drop(Box::pin(callers.work(site, round)).await);
                     sleep(PAUSE).await;
@@ -161,19 +167,14 @@ impl Callers {
         }
     }
 
-    /// Makes large changes at a site whose disk is full, until its files have no room left either. Returns why it stopped.
-    pub(super) async fn use_up_space(&self, site: Member) -> String {
-        let change = async {
-            let caller = self.administrator_at_node(site)?;
-            let request = json!({ "KeyId": self.first_key(site), "Description": "\u{20000}".repeat(8_192) });
-            for _ in 0..LARGE_CHANGES_MAX {
-                briefly(caller.call_once("UpdateKeyDescription", &request)).await?;
-            }
-            anyhow::Ok(())
-        };
-        change
-            .await
-            .map_or_else(|error| format!("{error:#}"), |()| "it accepts changes".to_owned())
+    /// Makes large changes at a site whose disk is full. Fails once its files have no room left either.
+    pub(super) async fn use_up_space(&self, site: Member) -> anyhow::Result<()> {
+        let caller = self.administrator_at_node(site)?;
+        let request = json!({ "KeyId": self.first_key(site), "Description": "\u{20000}".repeat(8_192) });
+        for _ in 0..LARGE_CHANGES_MAX {
+            briefly(caller.call_once("UpdateKeyDescription", &request)).await?;
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,6 @@ use super::episode::{Condition, Member, Phase};
 use super::machines::FAILOVER_DELAY;
 use crate::chaos::history::Finding;
 use anyhow::{Context, ensure};
-use kms_harness::calls::SETTLED;
 use kms_harness::wait::until;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -17,11 +16,13 @@ const APPLICATIONS_CONTINUE: &str = "applications continue if status says so";
 const STATUS_FAILS: &str = "status fails while callers do";
 const SOMETHING_TO_RECOVER: &str = "recover has something to do while callers fail";
 const NO_OPERATOR: &str = "the outage of one site needs no operator";
+const NO_NEEDLESS_FAILOVER: &str = "a site that serves is not failed over automatically";
+const KEEPS_RUNNING: &str = "a node with a full disk keeps running";
 const NEXT_FAILOVER: &str = "after OK, the next failover is on time";
 pub(super) const AUDIT_HISTORY: &str = "earlier audit records are found and verify";
 
 /// The faults last at least this long, so that any automatic step meets them.
-const FAULTS_MIN: Duration = Duration::from_secs(15);
+const FAULTS_MIN: Duration = Duration::from_secs(13);
 
 /// How long status may contradict the callers, and how late a failover may be. Several episodes share the processors.
 const GRACE: Duration = Duration::from_secs(30);
@@ -29,6 +30,8 @@ const GRACE: Duration = Duration::from_secs(30);
 /// How long status must be right without a break. With a restarting member, that is one whole cycle.
 const RIGHT_FOR: Duration = Duration::from_secs(2);
 const RIGHT_FOR_CYCLE: Duration = Duration::from_secs(11);
+
+const AUDIT_LAG: Duration = Duration::from_secs(8);
 
 impl Scene {
     /// Returns once status has agreed with the callers for a while.
@@ -88,6 +91,18 @@ impl Scene {
             answer.is_some_and(|answer| answer.text.contains(words))
         };
 
+        let keeps_serving = matches!(
+            self.episode.condition(site),
+            Some(Condition::Deaf | Condition::Mute | Condition::Full)
+        );
+        if keeps_serving
+            && self.episode.phase == Phase::Normal
+            && own.is_served_by_site
+            && says("failover", "done automatically")
+        {
+            return Err(Finding::new(NO_NEEDLESS_FAILOVER, region));
+        }
+
         if let Err(error) = &own.decrypt {
             let is_promised =
                 says("now", "and serves its callers") || says("lose_region", "applications continue");
@@ -116,7 +131,18 @@ impl Scene {
     /// Whether the manual promises a failover. A site that has not had its failback takes over from nobody.
     fn should_fail_over(&self, site: Member) -> bool {
         let may_await_failback = matches!(self.episode.phase, Phase::FailedOver | Phase::FailingBack);
-        self.episode.only_faulty_member() == Some(site) && (site == Member::A || !may_await_failback)
+        let serves_other_protocols = self.episode.condition(site) == Some(Condition::Clock);
+        let has_successor = site == Member::A || !may_await_failback;
+        self.episode.only_faulty_member() == Some(site) && has_successor && !serves_other_protocols
+    }
+
+    pub(super) fn check_full_disks(&self) -> Result<(), Finding> {
+        let has_exited = |member: &Member| {
+            self.episode.condition(*member) == Some(Condition::Full)
+                && !self.machines.node(*member).is_running()
+        };
+        let exited = Member::ALL.into_iter().find(has_exited);
+        exited.map_or(Ok(()), |member| Err(Finding::new(KEEPS_RUNNING, member.region())))
     }
 
     /// Kills a site, and requires its failover at the time that status states.
@@ -154,7 +180,7 @@ impl Scene {
         let took = killed_at.elapsed();
         self.journal.note(&format!("the failover took {took:.1?}"));
         ensure!(
-            took + Duration::from_secs(1) >= FAILOVER_DELAY,
+            took + Duration::from_secs(1) >= FAILOVER_DELAY && took <= FAILOVER_DELAY + GRACE,
             "it came after {took:.1?}"
         );
         Ok(())
@@ -180,8 +206,13 @@ impl Scene {
         };
 
         for site in Member::SITES {
-            let outcome = until("the audit history", SETTLED / 4, || check(site)).await;
-            outcome.map_err(|error| Finding::broken(AUDIT_HISTORY, &error))?;
+            // The newest records need a moment to be signed and archived.
+            if check(site).await.is_err() {
+                sleep(AUDIT_LAG).await;
+                check(site)
+                    .await
+                    .map_err(|error| Finding::broken(AUDIT_HISTORY, &error))?;
+            }
         }
         Ok(())
     }

@@ -8,11 +8,13 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The episodes of CI.
-const SHORT: [&str; 4] = [
-    "normal/a=empty/w=empty",
-    "normal/a=hung",
+const SHORT: [&str; 6] = [
+    "normal/a=empty/b=empty/w=empty/approvals",
     "normal/a=empty/b=empty",
+    "normal/a=empty/w=empty",
+    "normal/a=full/early",
     "failed-over/a=restarting",
+    "normal/a=hung",
 ];
 
 /// The number of episodes in a sample.

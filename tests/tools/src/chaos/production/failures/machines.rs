@@ -229,7 +229,8 @@ impl Machines {
                 }
                 Some(Condition::Clock) => {
                     let file = node.data().join(faults::CLOCK_OFFSET);
-                    fs::write(&file, CLOCK_AHEAD_MS.to_string())?;
+                    // Clocks that were all wrong alike could be told only from the callers' side.
+                    fs::write(&file, (CLOCK_AHEAD_MS * (member as i64 + 1)).to_string())?;
                     self.clock_files.push(file);
                 }
                 _ => {}
@@ -351,7 +352,7 @@ fn topology(folder: &Path, episode: &Episode) -> String {
 
     for member in Member::ALL {
         let (region, id, port) = (member.region(), node_id(member), base_port(member));
-        text += &format!("regions.{region}.{id} = 'localhost:{port}'\n");
+        text += &format!("regions.{region}.{id} = '127.0.0.1:{port}'\n");
     }
     for site in SITES {
         let port = balancer_port(site);

@@ -3,7 +3,7 @@
 use super::super::journal::Journal;
 use super::super::printed_status::{self, Report};
 use super::super::terminal::{Terminal, request_codes};
-use super::episode::Member;
+use super::episode::{Condition, Episode, Member};
 use super::machines::Machines;
 use crate::chaos::history::Finding;
 use anyhow::bail;
@@ -13,12 +13,15 @@ use tokio::time::sleep;
 
 const LEADS_BACK: &str = "the advice of status leads back to OK";
 const NO_REFUSED_STEP: &str = "no node refuses a step of the plan";
+pub(super) const NO_ITEM_BY_HAND: &str = "recover can apply every lost revocation";
 const FEW_APPROVALS: &str = "a recovery needs one approval for each site";
 
 const OK_WITHIN: Duration = Duration::from_secs(150);
 
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
 /// How long the operator lets the same advice stand before following it.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(4);
 
 /// The most times that a recovery is repeated with the options that it asks for.
 const RUNS_MAX: usize = 12;
@@ -34,6 +37,8 @@ pub(super) struct Operator {
     /// The decisions and approvals that `kmsctl recover` has asked for.
     options: BTreeSet<String>,
     approvals: usize,
+    /// The message of a recovery that could not apply a lost revocation.
+    items_by_hand: Option<String>,
 }
 
 impl Operator {
@@ -43,6 +48,7 @@ impl Operator {
             journal: journal.clone(),
             options: BTreeSet::new(),
             approvals: 0,
+            items_by_hand: None,
         }
     }
 
@@ -92,7 +98,7 @@ impl Operator {
                 Box::pin(self.run_commands(&report)).await?;
                 since = Instant::now();
             }
-            sleep(Duration::from_secs(1)).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -175,7 +181,9 @@ impl Operator {
             ));
 
             let codes = request_codes(&errors);
-            if !codes.is_empty() {
+            if printed.contains("The first operator can finish the recovery") {
+                options.remove("--break-glass");
+            } else if !codes.is_empty() {
                 self.approvals += codes.len();
                 let approver = if person == "bob" { "alice" } else { "bob" };
                 options.insert(self.terminal.approve(approver, &codes).await?);
@@ -185,10 +193,14 @@ impl Operator {
                 options.insert(flag.to_owned());
             } else if errors.contains("add --keep-disputed current or --keep-disputed returned") {
                 options.insert("--keep-disputed returned".to_owned());
-            } else if matches!(
-                output.status.code(),
-                Some(0 | UNDECIDED | STANDSTILL | STILL_FAILING)
-            ) {
+            } else if errors.contains("and discard each item") {
+                let site = word_after(&errors, " in ").unwrap_or_default();
+                let discard = format!("kmsctl -c {site} disaster revocations discard --all --yes");
+                self.terminal.run(&discard).await?;
+                self.items_by_hand = Some(errors);
+            } else if matches!(output.status.code(), Some(0 | STANDSTILL | STILL_FAILING))
+                || (output.status.code() == Some(UNDECIDED) && !errors.contains("Exception"))
+            {
                 return Ok(());
             } else {
                 bail!("`{command}` ends with {}: {errors}", output.status);
@@ -197,8 +209,18 @@ impl Operator {
         bail!("`{command}` still asks for more after {RUNS_MAX} runs")
     }
 
-    pub(super) fn check_approvals(&self) -> Result<(), Finding> {
-        if self.approvals > Member::ALL.len() {
+    pub(super) fn check_lost_revocations(&self) -> Result<(), Finding> {
+        let message = self.items_by_hand.as_deref();
+        message.map_or(Ok(()), |message| {
+            Err(Finding::new(NO_ITEM_BY_HAND, message.trim()))
+        })
+    }
+
+    /// A witness needs an approval only if its data is replaced, and accepting a loss needs a further one at each site.
+    pub(super) fn check_approvals(&self, episode: &Episode) -> Result<(), Finding> {
+        let for_witness = usize::from(episode.condition(Member::W) != Some(Condition::Empty));
+        let for_each_site = 1 + usize::from(self.options.contains("--accept-loss"));
+        if self.approvals > Member::SITES.len() * for_each_site + for_witness {
             return Err(Finding::new(
                 FEW_APPROVALS,
                 format!("it needed {}", self.approvals),

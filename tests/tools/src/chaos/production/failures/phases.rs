@@ -2,23 +2,26 @@
 
 use super::Scene;
 use super::episode::{Condition, Member, Phase};
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use kms_harness::calls::SETTLED;
 use kms_harness::wait::until;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// How long the callers work in a phase before it ends. The audit archive gets their first records meanwhile.
-const WORK: Duration = Duration::from_secs(4);
+/// How long the callers work in a phase before it ends. Their first calls reach the backups and the audit archive meanwhile.
+const WORK: Duration = Duration::from_secs(5);
 
 impl Scene {
-    pub(super) async fn reach_phase(&mut self) -> anyhow::Result<()> {
+    /// Returns the tasks of the callers.
+    pub(super) async fn reach_phase(&mut self) -> anyhow::Result<JoinSet<()>> {
         Box::pin(self.reach_ok()).await?;
         for member in Member::ALL {
             if self.episode.condition(member) == Some(Condition::Old) {
                 self.machines.node(member).take_snapshot()?;
             }
         }
+        let load = Box::pin(self.callers.start()).await;
         sleep(WORK).await;
 
         self.journal.begin_step("the phase begins");
@@ -37,7 +40,7 @@ impl Scene {
                 Box::pin(self.reach_ok()).await?;
             }
         }
-        Ok(())
+        Ok(load)
     }
 
     async fn reach_ok(&mut self) -> anyhow::Result<()> {
@@ -76,9 +79,10 @@ impl Scene {
 
         for site in Member::SITES {
             if self.episode.condition(site) == Some(Condition::Full) {
-                let outcome = self.callers.use_up_space(site).await;
-                self.journal
-                    .note(&format!("{} has no space left: {outcome}", site.region()));
+                let Err(error) = self.callers.use_up_space(site).await else {
+                    bail!("{} accepts changes on a full disk", site.region());
+                };
+                self.journal.note(&format!("a large change fails: {error:#}"));
             }
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use super::super::super::application::{Caller, Message, Rejected};
 use super::super::episode::{Condition, Episode, Member};
+use super::super::known;
 use super::super::machines::http_port;
 use super::{ACCOUNTS, Callers, briefly, credentials_in, tenant_commands};
 use crate::chaos::history::Finding;
@@ -12,8 +13,9 @@ use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
+const BUSY: &str = "the application is busy";
 const KEPT_KEYS: &str = "no used key is lost";
-pub(in super::super) const KEPT_REVOCATIONS: &str = "no revocation is undone";
+const KEPT_REVOCATIONS: &str = "no revocation is undone";
 pub(in super::super) const KEPT_ACCESS: &str = "access that was given stays";
 pub(in super::super) const KEPT_SESSIONS: &str = "a session stays valid at both sites";
 
@@ -29,7 +31,7 @@ const AGREEMENT_WITHIN: Duration = Duration::from_secs(10);
 
 /// The source of a holder's access.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Kind {
+pub(super) enum Kind {
     Policy,
     Grant,
     Session,
@@ -37,7 +39,7 @@ enum Kind {
 }
 
 /// Each round of the application creates the next of these, in turn.
-const KINDS: [Kind; 7] = [
+pub(super) const KINDS: [Kind; 7] = [
     Kind::Policy,
     Kind::Grant,
     Kind::Session,
@@ -234,13 +236,25 @@ impl Callers {
     /// Returns the first violation of each promise. The faults began at `faults_began`.
     pub(in super::super) async fn judge(&self, episode: &Episode, faults_began: Instant) -> Vec<Finding> {
         // A change that only lost disks had is lost with them, and nothing can show that.
-        let may_lose_changes =
-            Member::SITES.iter().all(|site| episode.loses_disks(*site)) || episode.has(Condition::Old);
+        let may_lose_changes = Member::SITES.iter().all(|site| episode.loses_disks(*site))
+            || Member::SITES
+                .iter()
+                .any(|site| episode.condition(*site) == Some(Condition::Old));
         let is_certain = |began: Instant| !may_lose_changes || began + BACKUP_LAG < faults_began;
 
         let deadline = Instant::now() + AGREEMENT_WITHIN;
         let mut findings: Vec<Finding> = Vec::new();
         let holders = self.holders().clone();
+        let is_judged = |holder: &Holder| {
+            holder
+                .calls
+                .iter()
+                .all(|(_, began)| began.is_some_and(is_certain))
+        };
+        if !holders.iter().any(is_judged) {
+            findings.push(Finding::new(BUSY, "it has no access whose outcome is certain"));
+        }
+
         for holder in &holders {
             let mut verdict = Box::pin(self.judge_holder(holder, is_certain)).await;
             while verdict.is_err() && Instant::now() < deadline {
@@ -248,8 +262,9 @@ impl Callers {
                 verdict = Box::pin(self.judge_holder(holder, is_certain)).await;
             }
 
-            let is_new =
-                |finding: &Finding| findings.iter().all(|known| known.guarantee != finding.guarantee);
+            // A known failure must not hide another violation of the same promise.
+            let kind = |finding: &Finding| (finding.guarantee, known::name_of(episode, finding));
+            let is_new = |finding: &Finding| findings.iter().all(|earlier| kind(earlier) != kind(finding));
             if let Some(finding) = verdict.err().filter(is_new) {
                 findings.push(finding);
             }
