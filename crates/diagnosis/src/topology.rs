@@ -191,16 +191,16 @@ impl<'a> Topology<'a> {
 
     /// Whether `region` is down for all its peers, and the observer has not found that the fault is in their network.
     pub(crate) fn is_down(&self, region: &Region<'_>) -> bool {
+        let links = self.sound_links_to(region);
+
+        // A region with a quorum that serves nobody may only be starting, unless it has told a peer of its outage.
+        let may_work = region.is_serving() || links.iter().all(|link| link.peer.outage.is_none());
         let is_down = |link: &Link<'_, '_>| {
             let sees_member = region.has_quorum()
                 && region.has_incarnation(&link.peer.incarnation)
                 && !link.peer.awaits_readmission;
-            let is_contradicted = sees_member
-                && !region.is_fenced()
-                && (region.is_serving() || link.state == LinkState::Silent);
-            link.standing().is_down && !is_contradicted
+            link.standing().is_down && !(sees_member && !region.is_fenced() && may_work)
         };
-        let links = self.sound_links_to(region);
         !links.is_empty() && links.iter().all(is_down) && !self.is_below_floor(region)
     }
 

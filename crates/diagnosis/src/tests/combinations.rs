@@ -357,16 +357,21 @@ fn every_step_that_is_due_passes_the_checks_of_the_admin_api() {
 
 #[test]
 fn site_that_serves_no_call_fails_over_automatically() {
-    for condition in [Down, Empty, Sealed, RolledBack, Restored, PairedAgain, Hung] {
+    // A witness that can open no connection still votes.
+    let outages = [Down, Empty, Sealed, RolledBack, Restored, PairedAgain, Hung];
+    for (condition, witness) in outages
+        .into_iter()
+        .flat_map(|outage| [(outage, Works), (outage, Mute)])
+    {
         let combination = Combination {
-            conditions: [condition, Works, Works],
+            conditions: [condition, Works, witness],
             lost: None,
             has_witness: true,
         };
         let steps = automatic_steps(&combination.observations(), EU);
         assert!(
             steps[0].wait.as_ref().is_ok_and(|wait| wait.is_ready),
-            "{condition:?}: {steps:?}"
+            "{combination:?}: {steps:?}"
         );
     }
 }
