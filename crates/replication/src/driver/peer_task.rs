@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use kms_domain::State;
 use kms_domain::model::multi_region::RecordId;
@@ -25,6 +26,10 @@ use crate::peer_metrics::PeerMetrics;
 
 /// Log time that is further from the clock than this is not advancing.
 const LOG_TIME_OFFSET_MS_MAX: u64 = 60_000;
+
+/// How long refused records are still retried quickly once log time advances again. Each quick retry has doubled their
+/// stored back-off, so they would otherwise wait for minutes after a short fault.
+const RETRIES_AFTER_STOP: Duration = Duration::from_secs(30);
 
 /// What the state machine's effects tell a peer's task.
 #[derive(Default)]
@@ -68,6 +73,8 @@ pub(super) struct PeerTask {
     recoveries: u64,
     entry: Entry,
     counted_at: Option<Instant>,
+    /// When log time was last found not to advance.
+    log_time_stopped_at: Option<Instant>,
 }
 
 impl PeerTask {
@@ -88,6 +95,7 @@ impl PeerTask {
             not_before: Instant::now(),
             recoveries: 0,
             counted_at: None,
+            log_time_stopped_at: None,
         }
     }
 
@@ -268,7 +276,12 @@ impl PeerTask {
         self.entry.status.pending_since = self.lag.update(state, &self.region);
 
         let clock = (self.shared.clock)();
-        self.schedule.is_log_time_stopped = clock.0.abs_diff(state.log_time().0) > LOG_TIME_OFFSET_MS_MAX;
+        if clock.0.abs_diff(state.log_time().0) > LOG_TIME_OFFSET_MS_MAX {
+            self.log_time_stopped_at = Some(now);
+        }
+        self.schedule.is_log_time_stopped = self
+            .log_time_stopped_at
+            .is_some_and(|at| now < at + RETRIES_AFTER_STOP);
         let retry = backlog.next_retry;
         self.entry.wants_pulse = retry.is_some_and(|at| state.log_time() < at && at <= clock);
 
